@@ -1,67 +1,32 @@
 """The right behaviour for the server's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import socket
+from collections.abc import Mapping
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import TypeVar
 from unittest.mock import Mock
 
 import pytest
 
-from impl.base.errors import InternalError
-from integration.support import moto_server
-from integration.support.attached import attached
-from integration.support.cluster import Nodes, running
+from impl.api.s3.tests.rig import BUCKET
+from impl.api.s3.tests.test_replication import PATH, Sites
+from impl.base.environment import RealDisk
+from impl.base.errors import InternalError, TargetUnavailable
+from impl.config.apis import TargetSettings
+from impl.node.startup.settings_record import SettingsRecord
+from impl.services.jobs.delivery import Body, Reply
+from integration.simulation.scripted import simulated
+from integration.support.cluster import HEALTH, WAIT_S, Nodes, running
 from integration.support.presets import ADMINISTERED
-from tracegen.core.cluster import RouteFaults
-from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.deployment.simulated import SimDeployment
-from tracegen.systems.amberio.scenario import NO_ORIGIN, ClusterShape, OriginShape
-from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.targets.incidents.origin import ONE
+from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio.operators.operator import Operator
+from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
+from tracegen.systems.amberio.scripting import completion, expect, until
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 
 pytestmark = pytest.mark.gate
-T = TypeVar("T")
-
-
-def simulated(
-    script: Callable[[IncidentSite], Awaitable[T]], home: Path, shape: ClusterShape, origin: OriginShape = NO_ORIGIN
-) -> T:
-    """Return the result of a script on a traced cluster. An error of the script does not count as the known defect."""
-    results: list[T] = []
-
-    async def main(site: IncidentSite) -> None:
-        await site.cluster.start()
-        await asyncio.sleep(A_WHILE_S)
-        results.append(await script(site))
-
-    (paths := RunPaths(home)).make()
-    with simulation(1, 600) as sim:
-        if errors := sim.errors_of(main(IncidentSite(SimDeployment(sim, paths, shape, origin), "known", 1))):
-            pytest.fail("\n".join(errors))
-    return results[0]
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A late request of a crashed node can undo a flush")
-def test_a_deleted_object_does_not_appear_at_the_origin_after_a_flush(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> list[str]:
-        await site.put("kept", size_bytes=1)
-        await site.until_shipped()
-        site.origin.route("n1").faults = RouteFaults(late=1.0, late_s=60.0)
-        await site.put("deleted", size_bytes=1)
-        await until("the shipment is on its way", lambda: site.origin.late)
-        await site.cluster.kill("n1")
-        site.origin.route("n1").faults = RouteFaults()
-        await site.operator.launch("n1")
-        await site.delete("deleted")
-        expect("the failures", (await site.operator.call("admin:FlushOrigin", bucket="*"))["failed"], {})
-        expect("the flushed objects", list(site.archived()), ["kept"])
-        await asyncio.sleep(60)
-        return list(site.archived())
-
-    assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)) == ["kept"]
+TWO_DISKS = ClusterShape(1, 1, 1, slots=8, disks_per_node=2)
 
 
 @pytest.mark.xfail(
@@ -94,22 +59,136 @@ def test_a_node_with_a_failed_disk_lists_the_shipments_of_its_other_disk(tmp_pat
     assert simulated(script, tmp_path, ClusterShape(disks_per_node=2), OriginShape("s3", "write_back")) == 200
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A cached list can lack an object's checksum algorithm")
-def test_a_cached_list_has_the_checksum_algorithm_of_an_object_that_was_read_by_range(tmp_path: Path) -> None:
-    with moto_server.running() as moto, running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as nodes:
-        bucket = attached(nodes, moto)
-        bucket.clients[0].listed()
-        bucket.origin.put("k", bytes(1_000_000), ChecksumAlgorithm="SHA1")
-        nodes.request(f"GET /{bucket.name}/k", range="bytes=0-0", cache_control="no-cache")
-        (listed,) = bucket.clients[0].list_objects_v2()["Contents"]
-    assert listed.get("ChecksumAlgorithm") == ["SHA1"]
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A hanging disk delays its node")
+def test_a_disk_whose_sync_hangs_for_minutes_is_taken_out_of_service(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> list[str]:
+        disk = site.cluster.disk("n1")
+        disk.delay_s, disk.delays_only_syncs = 3600, True
+        await asyncio.gather(*(site.client.ask("PUT", path, b"x") for path in "abcdefgh"))
+        expect("whether a sync hangs", disk.slowed > 0, True)
+        await asyncio.sleep(180)
+        return sorted(site.deployment.runtime("n1").node.disks().values())
+
+    assert simulated(script, tmp_path, TWO_DISKS) == ["failed", "healthy"]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Copying a foreign object onto itself can be a conflict")
-def test_an_unread_foreign_object_can_be_copied_onto_itself(tmp_path: Path) -> None:
-    with moto_server.running() as moto, running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as nodes:
-        bucket = attached(nodes, moto, mode="write_through")
-        bucket.origin.put("k", b"theirs")
-        path = f"/{bucket.name}/k"
-        reply = nodes.request(f"PUT {path}", b"", x_amz_copy_source=path, x_amz_metadata_directive="REPLACE")
-    assert reply.status == 200, reply
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A disk cannot be added while another has lost its reserve"
+)
+def test_a_disk_can_be_added_beside_a_full_disk_without_a_reserve(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        context, disks = site.deployment.runtime("n1").context, site.cluster.numbered_disks("n1")
+        full, spare = (each.path for each in context.settings.node("n1").disks)
+        await site.operator.drain_disk("n1", 2)
+        await site.operator.await_rebalancing("n1")
+        disks[2].empty()
+        context.environment.space_at(full).shrink(0)
+        disks[1].leave_free_space(0)
+        try:
+            await Operator(site.deployment, retry_for_s=0).add_disk("n1", str(spare), weight=3)
+        except HarnessError as refusal:
+            expect(f"whether `{refusal}` names the cause", "disk table cannot be written" in str(refusal), True)
+        return len((await site.operator.call("admin:GetNode", node="n1"))["disks"])
+
+    assert simulated(script, tmp_path, TWO_DISKS) == 2
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A restore does not notice a change of membership between backups"
+)
+def test_backups_from_before_and_after_a_move_are_refused_or_have_all_objects(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> list[str]:
+        await site.put(*"abcdefgh", size_bytes=1)
+        await site.deployment.back_up("n2")
+        await site.membership.follow("weight n2 3; finalize")
+        await asyncio.sleep(A_WHILE_S)
+        await site.deployment.back_up("n1")
+        try:
+            await site.operator.restore("n1", "n2")
+        except HarnessError as refusal:
+            expect(f"whether `{refusal}` names the cause", "membership" in str(refusal), True)
+            return []
+        await asyncio.sleep(A_WHILE_S)
+        return [path for path in site.bodies if (await site.client.must((200, 404), "GET", path)).status == 404]
+
+    assert simulated(script, tmp_path, ClusterShape(2, 1, 1, slots=8)) == []
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A new cluster can confirm two sets of settings")
+def test_a_new_node_does_not_count_in_the_majorities_for_two_values_of_a_setting(tmp_path: Path) -> None:
+    def start(node: str, region: str) -> SettingsRecord:
+        return SettingsRecord({tmp_path / node: RealDisk()}, {"s3.region": region})
+
+    start("n2", "east")
+    serves_east = start("n1", "east").may_serve(("n2", "n3"), agreeing={"n2": False}, is_disputed=False)
+    serves_west = start("n2", "west").may_serve(("n1", "n3"), agreeing={"n3": False}, is_disputed=True)
+    assert not (serves_east and serves_west)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A node closes its connections when its bootstrap ends")
+def test_a_request_that_arrives_while_the_bootstrap_ends_gets_a_response(tmp_path: Path) -> None:
+    def has_status(status: int) -> bool:
+        with suppress(ConnectionError):
+            return nodes.ask("n1", "GET", HEALTH).status == status
+        return False
+
+    with closing(Nodes(tmp_path, 2)) as nodes:
+        nodes.launch("n1")
+        asyncio.run(until("n1 waits for n2", lambda: has_status(503)))
+        with socket.create_connection(("127.0.0.1", nodes.ports["n1"]), WAIT_S) as connection:
+            connection.sendall(f"GET {HEALTH} HTTP/1.1\r\nHost: n1\r\n".encode())
+            nodes.launch("n2")
+            asyncio.run(until("n1 serves", lambda: has_status(200)))
+            response = b""
+            with suppress(ConnectionError):
+                connection.sendall(b"\r\n")
+                response = connection.recv(8)
+    assert response == b"HTTP/1.1"
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The doctor does not notice that a master key is dropped")
+def test_the_doctor_objects_to_a_new_cluster_secret_that_drops_a_master_key_in_use(tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as nodes:
+        nodes.request("PUT /bucket")
+        written = nodes.request("PUT /bucket/k", b"x", x_amz_server_side_encryption="AES256")
+        expect("the status of an encrypted write", written.status, 200)
+        nodes.more = {"auth": {"cluster_secret": "another-cluster-secret"}}
+        findings = nodes.amberio("doctor", "--config", nodes.config("n1"), "--json").json
+    assert any("master key" in each["text"] for each in findings if each["remedy"])
+
+
+class InterruptedSites(Sites):
+    """Two sites whose link fails once the first multipart upload has begun, until `is_repaired` is set.
+
+    The target does not get Amberio's own headers, so it behaves like any other S3 store.
+    """
+
+    is_repaired = False
+
+    async def request(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
+        if self.sent and not self.is_repaired:
+            raise TargetUnavailable()
+        standard = {name: value for name, value in headers.items() if not name.startswith("x-amberio-")}
+        return await super().request(target, method, url, standard, body)
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="Bucket replication can leave unfinished uploads at its target"
+)
+def test_replication_aborts_an_interrupted_upload_once_its_target_is_back() -> None:
+    async def uploads_at_target() -> int:
+        await (sites := InterruptedSites()).open()
+        begun = await sites.near.request("POST", f"/{PATH}", "uploads")
+        upload = f"uploadId={begun.text('UploadId')}"
+        part = await sites.near.request("PUT", f"/{PATH}", f"{upload}&partNumber=1", b"x")
+        await sites.near.request("POST", f"/{PATH}", upload, completion([(1, part.headers["etag"])]).encode())
+        with pytest.raises(TargetUnavailable):
+            await sites.deliver()
+        sites.is_repaired = True
+        await sites.deliver()
+        expect("the status of the replication", await sites.status(), "COMPLETED")
+        return (await sites.far.request("GET", BUCKET, "uploads")).body.count(b"<Upload>")
+
+    assert asyncio.run(uploads_at_target()) == 0

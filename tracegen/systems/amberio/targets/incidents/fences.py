@@ -25,7 +25,7 @@ LATE_S: Final = 4.0
 async def replaced_site_stops(site: IncidentSite) -> None:
     """Exactly one of two competing recoveries wins, and it finds every write that the old site ever acknowledges."""
     cluster, origin, acknowledged = site.cluster, site.origin, set[str]()
-    await _claim_origin(site)
+    await claim_origin(site)
 
     async def write(node: str) -> None:
         for number in itertools.count():
@@ -41,7 +41,7 @@ async def replaced_site_stops(site: IncidentSite) -> None:
     await asyncio.sleep(site.rng.uniform(0.3, 0.6))
     for node_id in cluster.nodes[1:]:
         origin.route(node_id).faults = RouteFaults(slow_s=LATE_S, slows_responses=site.rng.random() < 0.3)
-    found = [keys for keys in await asyncio.gather(_recover(site, "fast", 0), _recover(site, "slow", LATE_S)) if keys]
+    found = [keys for keys in await asyncio.gather(recover(site, "fast", 0), recover(site, "slow", LATE_S)) if keys]
     for node_id in cluster.nodes:
         origin.route(node_id).faults = RouteFaults()
     await asyncio.wait([writing], timeout=2 * A_WHILE_S)
@@ -64,7 +64,7 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
         origin.route("n1").faults = faults
         await site.operator.launch("n1")
 
-    await _claim_origin(site)
+    await claim_origin(site)
     for outage in (RouteFaults(outage="refuses"), RouteFaults(outage="silent")):
         await restart(outage)
         began_s = site.cluster.loop.time()
@@ -87,7 +87,7 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
     await site.until_shipped()
     await asyncio.sleep(4 * A_WHILE_S)  # until the checkpoint is saved, and the site is idle
     fence = origin.objects()[KEY_PREFIX + FENCE_KEY]
-    await _recover(site, "successor", 0)
+    await recover(site, "successor", 0)
     for faults in (RouteFaults(slow_s=2.0), RouteFaults(outage="refuses")):
         await restart(faults)
         await site.client.must(409, "PUT", "never-shipped", b"x")
@@ -96,12 +96,13 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
     await site.put("given-back", size_bytes=1)
 
 
-async def _claim_origin(site: IncidentSite) -> None:
+async def claim_origin(site: IncidentSite) -> None:
+    """Enable recovery with short leases, and write an object, so that the site takes the fence of its origin."""
     await site.operator.reconfigure({"recovery": {"enabled": True, "lease_s": LEASE_S}})
     await site.put("first", size_bytes=1)
 
 
-async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
+async def recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
     """Try to take over the origin's fence as a new site, and return the origin's keys, or an empty set on defeat.
 
     Each write of the recovery is delayed by `delay_s`, and its first attempt may be interrupted. The recovery has no

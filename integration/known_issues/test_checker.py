@@ -1,0 +1,49 @@
+"""The right behaviour for the checker's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
+
+import string
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import pytest
+
+from checker.history import Anomaly, Model, Operation, check_history
+from checker.tests.history.test_command import of_keys
+from integration.traces.recombination import write
+from integration.traces.test_pieces import in_pieces
+from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
+from tracegen.systems.amberio.scripting import expect
+
+pytestmark = pytest.mark.gate
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A check with a deadline works on a copy of the model and the history"
+)
+def test_a_deadline_keeps_what_was_assigned_to_another_module_than_the_models(monkeypatch: pytest.MonkeyPatch) -> None:
+    class WithoutDigits(Model):
+        def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+            if operations[0].key in list(string.digits):
+                yield Anomaly("digit", "", tuple(operations))
+
+    monkeypatch.setattr(string, "digits", string.hexdigits)
+    expect(
+        "the verdict without a deadline",
+        check_history(WithoutDigits(), of_keys("a"), deadline_s=None).status,
+        "refused",
+    )
+    assert check_history(WithoutDigits(), of_keys("a"), deadline_s=60).status != "accepted"
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Continuous verification can raise a false alarm")
+def test_a_foreign_object_that_was_read_before_verification_began_may_be_replaced(tmp_path: Path) -> None:
+    early, late = TraceBuilder("read before"), TraceBuilder("read after")
+    for trace in (early, late):
+        trace.admit(FOREIGN)
+        trace.ship_and_confirm(trace.write(A), FOREIGN)
+    run = write(tmp_path, [(trace.path, trace.behaviour()) for trace in (early, late)])
+    file = run / "traces/n1.1.ndjson"
+    _start, _early_admit, *rest = file.read_text().splitlines(keepends=True)
+    file.write_text("".join(rest))
+    refused = in_pieces([run], NODES).refused
+    expect("the refusal of the path whose trace is complete", refused.get(late.path), None)
+    assert refused == {}

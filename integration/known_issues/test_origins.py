@@ -1,0 +1,181 @@
+"""The right behaviour for the known defects of origins. Each test's `reason` is a heading in docs/known-issues.md."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from impl.origin.bucket import labels
+from impl.origin.client.link import SILENT_AFTER_S
+from impl.origin.tests.test_trouble import DENIED, OK, Store
+from integration.simulation.scripted import simulated
+from integration.support import moto_server
+from integration.support.attached import Attached, attached, unattached
+from integration.support.cluster import Nodes, running
+from integration.support.moto_server import Moto
+from integration.support.presets import ADMINISTERED
+from tracegen.core.cluster import ExistingObject, RouteFaults
+from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
+from tracegen.systems.amberio.scripting import expect, tagging, until
+from tracegen.systems.amberio.targets.incidents.fences import claim_origin, recover
+from tracegen.systems.amberio.targets.incidents.origin import ONE
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, IncidentSite
+
+pytestmark = pytest.mark.gate
+
+
+@pytest.fixture(scope="module")
+def moto() -> Iterator[Moto]:
+    with moto_server.running() as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(Nodes(tmp_path_factory.mktemp("known"), 1, preset=ADMINISTERED)) as started:
+        yield started
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A late request of a crashed node can undo a flush")
+def test_a_deleted_object_does_not_appear_at_the_origin_after_a_flush(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> list[str]:
+        await site.put("kept", size_bytes=1)
+        await site.until_shipped()
+        site.origin.route("n1").faults = RouteFaults(late=1.0, late_s=60.0)
+        await site.put("deleted", size_bytes=1)
+        await until("the shipment is on its way", lambda: site.origin.late)
+        await site.cluster.kill("n1")
+        site.origin.route("n1").faults = RouteFaults()
+        await site.operator.launch("n1")
+        await site.delete("deleted")
+        expect("the failures", (await site.operator.call("admin:FlushOrigin", bucket="*"))["failed"], {})
+        expect("the flushed objects", list(site.archived()), ["kept"])
+        await asyncio.sleep(60)
+        return list(site.archived())
+
+    assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)) == ["kept"]
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A cached list can lack an object's checksum algorithm")
+def test_a_cached_list_has_the_checksum_algorithm_of_an_object_that_was_read_by_range(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    bucket.clients[0].listed()
+    bucket.origin.put("k", bytes(1_000_000), ChecksumAlgorithm="SHA1")
+    nodes.request(f"GET /{bucket.name}/k", range="bytes=0-0", cache_control="no-cache")
+    (listed,) = bucket.clients[0].list_objects_v2()["Contents"]
+    assert listed.get("ChecksumAlgorithm") == ["SHA1"]
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Copying a foreign object onto itself can be a conflict")
+def test_an_unread_foreign_object_can_be_copied_onto_itself(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", b"theirs")
+    path = f"/{bucket.name}/k"
+    reply = nodes.request(f"PUT {path}", b"", x_amz_copy_source=path, x_amz_metadata_directive="REPLACE")
+    assert reply.status == 200, reply
+
+
+def attach_exclusively(bucket: Attached) -> None:
+    expect("the status of attaching", bucket.ask("PUT origin", **bucket.settings(), mode="write_through").status, 200)
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="The next owner of a bucket's name can decrypt its old ciphertext"
+)
+def test_ciphertext_is_not_decrypted_for_the_next_owner_of_its_buckets_name(nodes: Nodes, moto: Moto) -> None:
+    old, new = unattached(nodes, moto), unattached(nodes, moto)
+    name = new.name = old.name
+    nodes.client(key="AKIAALICE").create_bucket(Bucket=name)
+    attach_exclusively(old)
+    nodes.client(key="AKIAALICE").put_object(Bucket=name, Key="k", Body=b"salaries", ServerSideEncryption="AES256")
+    stolen = old.origin.get_object(Key="k")
+    new.origin.put("k", stolen["Body"].read(), Metadata=stolen["Metadata"])
+    expect("the exit code of detaching", nodes.amberio("origin", "detach", name, "--objects", "leave").code, 0)
+    nodes.client(key="AKIAALICE").delete_bucket(Bucket=name)
+    nodes.client(key="AKIABOB").create_bucket(Bucket=name)
+    attach_exclusively(new)
+    assert nodes.request(f"GET /{name}/k", by="bob").body != b"salaries"
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Unrelated clusters can have the same id")
+def test_two_clusters_with_the_same_settings_label_their_objects_differently(
+    nodes: Nodes, moto: Moto, tmp_path: Path
+) -> None:
+    def label_of(cluster: Nodes) -> str:
+        attach_exclusively(bucket := unattached(cluster, moto))
+        bucket.clients[0].put("k")
+        return str(bucket.origin.head_object(Key="k")["Metadata"][labels.CLUSTER])
+
+    with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as unrelated:
+        assert label_of(nodes) != label_of(unrelated)
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A replaced site can acknowledge writes behind a slow origin"
+)
+def test_a_replaced_site_acknowledges_no_write_while_its_origin_is_only_slow(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        await claim_origin(site)
+        await asyncio.sleep(4 * A_WHILE_S)  # An idle site does not notice that it is replaced.
+        expect("whether another site has taken over", bool(await recover(site, "successor", 0)), True)
+        await site.operator.stop("n1")
+        site.origin.route("n1").faults = RouteFaults(slow_s=2 * SILENT_AFTER_S)
+        await site.operator.launch("n1")
+        return (await site.client.must((201, 409), "PUT", "never-shipped", b"x")).status
+
+    assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)) == 409
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Replaced bodies can stay pinned")
+def test_no_node_keeps_the_bytes_of_deleted_objects_pinned(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        async def pinned_bodies() -> int:
+            await asyncio.sleep(A_WHILE_S)
+            return int((await site.operator.call("admin:GetCacheStatus", bucket="edge"))["pinned_bytes"]) // len(body)
+
+        keys, body = "abcdef", bytes(4 * LARGE)
+        site.origin.hold([ExistingObject(f"shared/{key}", body, "text/plain") for key in keys])
+        await site.operator.attach("edge", "s3://cloud/shared/", ttl_s=3600)
+        await site.operator.call("admin:PinCache", bucket="edge", prefix="")
+        await site.operator.call("admin:WarmCache", bucket="edge", prefix="")
+        expect("the number of pinned bodies", await pinned_bodies(), len(keys))
+        for key in keys:
+            await site.client.must(204, "DELETE", f"/edge/{key}")
+        return await pinned_bodies()
+
+    assert simulated(script, tmp_path, ClusterShape(2, 1, 1, slots=4)) == 0
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A key that is unknown when an outage begins makes lists fail"
+)
+def test_a_key_that_is_unknown_at_a_restart_is_repaired_before_the_next_outage(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        await site.operator.attach("edge", "s3://cloud/shared/", ttl_s=3600)
+        await site.client.must(200, "PUT", "/edge/k", b"x")
+        await site.client.must(200, "GET", "/edge?list-type=2")
+        site.origin.route("n1").faults = RouteFaults(slow_s=2.0, slows_responses=True)
+        changing = asyncio.create_task(site.client.must(200, "PUT", "/edge/k?tagging", tagging("a", "b").encode()))
+        await asyncio.sleep(3)  # The origin has confirmed the change, but has not yet answered the HEAD that follows.
+        site.origin.route("n1").faults = RouteFaults(outage="refuses")
+        await changing
+        await site.operator.stop("n1")
+        site.origin.route("n1").faults = RouteFaults()
+        await site.operator.start("n1")
+        await asyncio.sleep(8 * A_WHILE_S)
+        site.origin.faults.outage = "refuses"
+        await site.client.must(200, "GET", "/edge?list-type=2&prefix=other")
+        return (await site.client.ask("GET", "/edge?list-type=2")).status
+
+    assert simulated(script, tmp_path, ONE) == 200
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A policy that denies test writes can degrade a node's health"
+)
+def test_an_origin_that_takes_writes_below_only_one_prefix_is_healthy() -> None:
+    store = Store(lambda url: DENIED if "private" in url or ".amberio/probes/" in url else OK)
+    expect("the error of an allowed write", store.request("public", "PUT"), None)
+    store.request("private", "PUT")
+    assert store.trouble() is None
