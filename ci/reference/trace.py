@@ -71,10 +71,13 @@ def with_events(readme: str) -> str:
 def _put_in_line(event: dict[str, Any], line: dict[str, Any], omits_defaults: bool) -> None:
     """Add the common fields of a trace line to an event's schema, in place, and set which fields are required.
 
-    All of the event's own fields are required, except those with a default if `omits_defaults` is true.
+    All of the event's own fields are required, except those that may be UNSET. If `omits_defaults` is true, neither
+    are those with a default.
     """
     own = event["properties"]
-    omitted = {name for name, field in own.items() if omits_defaults and "default" in field}
+    omitted = {
+        name for name, field in own.items() if (omits_defaults if "default" in field else name not in event["required"])
+    }
     event["properties"] = {"event": own.pop("event"), **line["properties"], **own}
     for field in event["properties"].values():
         field.pop("default", None)

@@ -12,7 +12,7 @@ none.
 from typing import Annotated, ClassVar, Final, Literal
 
 import msgspec
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from impl.base.model import Ballot
 from impl.protocol.disk_events import DiskEvent
@@ -343,7 +343,9 @@ class Claim(Change, frozen=True, tag="Claim", kw_only=True):
     write_quorum: Positive
     was_promised: Ballot | None
     was_accepted: Ballot | None
-    is_unsent: Annotated[bool, Meta(description="only the next start traced it, so no replica was asked")] = False
+    is_unsent: Annotated[bool, Meta(description="only the next start traced it, so nobody was asked")] | UnsetType = (
+        UNSET
+    )
 
 
 class PromiseNext(Event, frozen=True, tag="PromiseNext", kw_only=True):
