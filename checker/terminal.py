@@ -1,10 +1,12 @@
 """Terminal output of `checker` and `tracegen`: lines, tables and JSON, free of control characters.
 
 Keys and bodies come from the system under test, and a terminal would obey any control characters in them.
+A CI runner would also obey certain plain text.
 """
 
 import json
 import os
+import re
 import sys
 import threading
 from collections.abc import Iterator
@@ -16,12 +18,21 @@ import typer
 from rich.console import Console
 from rich.text import Text
 
+_COMMAND: Final = re.compile(r"(?<!\S):(?=: *[A-Za-z])|#(?=#\w*\[)")
+"""The first character of a command to a CI runner: GitHub's `::name` and `##[`, and `##vso[` or `##teamcity[`.
+
+GitHub obeys `::name` only at the start of a line, but a line may later be wrapped at any space.
+"""
+
 
 def printable(text: str) -> str:
-    r"""Return the text with each unprintable character, except newline, replaced by an escape such as `\x1b`."""
-    if text.isprintable():
-        return text
-    return "".join(char if char.isprintable() or char == "\n" else ascii(char)[1:-1] for char in text)
+    r"""Return text that neither a terminal nor a CI runner obeys.
+
+    Each unprintable character except newline, and the start of each command to a runner, becomes an escape like `\x1b`.
+    """
+    if not text.isprintable():
+        text = "".join(char if char.isprintable() or char == "\n" else ascii(char)[1:-1] for char in text)
+    return _COMMAND.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
 
 
 def one_line(text: str) -> str:
@@ -111,6 +122,7 @@ def echo_json(value: object) -> None:
     encoded = msgspec.json.encode(value).decode()
     if not encoded.isprintable():
         encoded = "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in encoded)
+    encoded = _COMMAND.sub(lambda found: f"\\u{ord(found[0]):04x}", encoded)
     with STATUS_LINE.hidden():
         sys.stdout.write(encoded + "\n")
         sys.stdout.flush()

@@ -41,3 +41,13 @@ def test_all_commands_write_through_the_one_terminal() -> None:
     sources = [file for part in ("checker", "tracegen") for file in (ROOT / part).rglob("*.py")]
     offenders = [str(file) for file in sources if "tests" not in file.parts and raw.search(file.read_text())]
     assert offenders == [str(ROOT / "checker/terminal.py")]
+
+
+@pytest.mark.parametrize("command", ["::notice title=a::b", "##[error]a", "##vso[task.complete]", "##teamcity[a]"])
+def test_nothing_that_is_shown_is_a_command_to_a_ci_runner(command: str, capfd: pytest.CaptureFixture[str]) -> None:
+    text = f"key\n  {command}\n"
+    echo_verdict(Verdict(run=text, checks=[Check("trace", [Anomaly("stale", text)], [text])], notes=[text]))
+    echo(text)
+    echo_json(text)
+    out = capfd.readouterr().out
+    assert command not in out and json.loads(out.splitlines()[-1]) == text
