@@ -24,7 +24,8 @@ runs:
     - id: python
       uses: actions/setup-python@v5
       with: {python-version: "3.11", update-environment: false}
-    # Inputs reach the scripts only as variables, so the shell never parses them.
+    # Inputs reach the scripts only as variables, so the shell never parses them. With -I and --no-config, Python
+    # and uv read no module and no setting from the workspace.
     - name: Install Amberio
       shell: bash
       env:
@@ -33,11 +34,11 @@ runs:
       run: |
         read -ra packages <<< "${AMBERIO_PACKAGES//$'\n'/ }"
         place=$RUNNER_TEMP/amberio
-        "$PYTHON" -m pip install --quiet --upgrade --target "$place/uv" --require-hashes \
+        "$PYTHON" -I -m pip install --quiet --upgrade --target "$place/uv" --require-hashes \
           --requirement <(sed -n '/^uv==/,/[^\\]$/p' "$GITHUB_ACTION_PATH/ci/requirements.lock")
-        "$PYTHON" -m venv --without-pip "$place/venv"
-        "$place/uv/bin/uv" pip install --python "$place/venv" --constraint "$GITHUB_ACTION_PATH/ci/requirements.lock" \
-          -- "$GITHUB_ACTION_PATH" "${packages[@]}"
+        "$PYTHON" -I -m venv --without-pip "$place/venv"
+        "$place/uv/bin/uv" pip install --no-config --python "$place/venv" \
+          --constraint "$GITHUB_ACTION_PATH/ci/requirements.lock" -- "$GITHUB_ACTION_PATH" "${packages[@]}"
     - if: inputs.install-tlc != 'false'
       uses: actions/cache@v4
       with:

@@ -21,6 +21,15 @@ def require_regular_files(run: Path) -> None:
                 raise CannotCheck(f"{path}: is not a regular file; remove it from the run")
 
 
+def require_no_link(path: Path) -> None:
+    """Raise CannotCheck if a path leads through a link in the current directory, which may be an untrusted checkout."""
+    for each in (path.absolute(), *path.absolute().parents):
+        if each.is_relative_to(Path.cwd()) and each.is_symlink():
+            raise CannotCheck(
+                f"{each}: is a link, so reports would be written elsewhere; remove it, or name another path"
+            )
+
+
 def replace_file(path: Path, content: bytes) -> None:
     """Delete the file or link at `path`, if any, and create a new file there, so that no link is ever followed.
 

@@ -17,8 +17,8 @@
       read -ra packages <<< "$(tr '\n' ' ' <<< "${AMBERIO_PACKAGES-}")"
       place=${TMPDIR:-/tmp}/amberio-$CI_JOB_ID
       mkdir -m 700 "$place"
-      python3 -m pip install --quiet --target "$place/uv" uv
-      python3 -m venv --without-pip "$place/venv"
+      python3 -I -m pip install --quiet --target "$place/uv" uv
+      python3 -I -m venv --without-pip "$place/venv"
       "$place/uv/bin/uv" pip install --python "$place/venv" -- "${AMBERIO_SOURCE:?is not set}" "${packages[@]}"
       if [ "${AMBERIO_INSTALL_TLC-}" != false ]; then "$place/venv/bin/checker" tlc install; fi
     - |

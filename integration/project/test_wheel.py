@@ -186,6 +186,8 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
         job_summary.write_text("")
         bash(step["run"], tmp_path, variables | runner, exit_code)
 
+    for name in ("pip.py", "venv.py", "uv.toml"):
+        (tmp_path / name).write_text("a pull request has added this file")
     run(install)
     write_manifest(tmp_path, UNSPLIT)
     strict = "checker verify relay.ndjson --manifest relay.toml"

@@ -9,7 +9,6 @@ unless it has --no-strict.
 
 import os
 import shlex
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -17,8 +16,10 @@ import textwrap
 from pathlib import Path
 from typing import Final
 
+from checker.errors import CannotCheck
 from checker.report import JUNIT_FILE, as_junit
 from checker.terminal import echo, printable
+from checker.untrusted import replace_file, require_no_link
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict, run_check
 
 SUMMARY: Final = "summary.md"
@@ -31,8 +32,10 @@ def run_job(command: str, reports: Path) -> int:
     """Run a `checker verify`, `tracegen run` or `tracegen app` command line, and return the exit code for the CI job.
 
     The directory `reports` gets junit.xml and summary.md however the command ends. The exit code is the command's, but
-    never 0 without a verdict. Raises OSError if the reports cannot be written.
+    never 0 without a verdict. Raises OSError if the reports cannot be written, and CannotCheck if the path `reports`
+    leads through a link.
     """
+    require_no_link(reports)
     reports.mkdir(parents=True, exist_ok=True)
     junit = reports / JUNIT_FILE
     junit.unlink(missing_ok=True)
@@ -43,14 +46,14 @@ def run_job(command: str, reports: Path) -> int:
         exit_code, output, errors = UNCHECKED, "", f"the command is {command!r}: {error}"
         echo(errors, err=True)
     for of_run in set(reports.glob(f"*/{JUNIT_FILE}")) - earlier:
-        shutil.copy(of_run, junit)
+        replace_file(junit, of_run.read_bytes())
     verdict = _VERDICTS.get(exit_code) if junit.exists() else None
     text = printable(output if verdict else errors + output)
     if not junit.exists():
-        junit.write_bytes(as_junit(Verdict(checks=[run_check((), [text])])))
+        replace_file(junit, as_junit(Verdict(checks=[run_check((), [text])])))
         exit_code = exit_code or UNCHECKED
     summary = _markdown(verdict or "could not check", text)
-    (reports / SUMMARY).write_text(summary, encoding="utf-8")
+    replace_file(reports / SUMMARY, summary.encode())
     if name := os.environ.get("GITHUB_STEP_SUMMARY"):
         with open(name, "a", encoding="utf-8") as file:
             file.write(summary)
@@ -92,4 +95,8 @@ def _markdown(verdict: str, text: str) -> str:
 
 
 if __name__ == "__main__":
-    sys.exit(run_job(sys.argv[1], Path(sys.argv[2])))
+    try:
+        sys.exit(run_job(sys.argv[1], Path(sys.argv[2])))
+    except (CannotCheck, OSError) as failure:
+        echo(f"could not write the reports: {failure}", err=True)
+        sys.exit(UNCHECKED)
