@@ -268,6 +268,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         about: Facts about the run for reports, by label.
         scope: The release of TLC, and the parts of each spec that were and were not checked.
         stages: The duration of each stage of the verification in seconds, by the stage's name.
+        wider_status: The status in the run's own verdict.json, if that has checks which this verdict has not repeated.
         schema: The version of this format.
     """
 
@@ -280,6 +281,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     replay: ReplayDetails = msgspec.field(default_factory=ReplayDetails)
     scope: Scope = msgspec.field(default_factory=Scope)
     stages: dict[str, float] = {}
+    wider_status: Status | None = None
     schema: int = SCHEMA
     details: list[str] = []
     """The `notes` that were given as a `Detail`. Every other note is a limit of the verdict."""
@@ -304,6 +306,15 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
             by_name[check.name] = by_name[check.name].merged(check) if check.name in by_name else check
         facts = self.about | dict(about or {})
         return replace(self, checks=list(by_name.values()), notes=[*self.notes, *notes], about=facts)
+
+    def repeats(self, earlier: "Verdict") -> bool:
+        """Return whether this verdict has each check, model, spec and formula of an earlier one."""
+
+        def parts(verdict: Verdict) -> set[tuple[str, str]]:
+            checks = {(check.name, model) for check in verdict.required for model in ("", check.model)}
+            return checks | {(spec.name, each) for spec in verdict.scope.specs for each in spec.checked}
+
+        return parts(earlier) <= parts(self)
 
     @property
     def exit_code(self) -> int:
@@ -374,6 +385,14 @@ def read_verdict(file: Path) -> Verdict:
         return msgspec.json.decode(file.read_bytes(), type=Verdict)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise CannotCheck(f"{file}: {error}") from error
+
+
+def recorded_verdict(run: Path) -> Verdict:
+    """Return the verdict in a run's directory, or a verdict without checks if there is no readable one."""
+    try:
+        return read_verdict(run / VERDICT_FILE) if (run / VERDICT_FILE).is_file() else Verdict(checks=[])
+    except CannotCheck:
+        return Verdict(checks=[])
 
 
 def _record_details(owner: Check | Verdict) -> None:

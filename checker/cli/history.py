@@ -20,14 +20,24 @@ from checker.history.deadline import each_within, within
 from checker.history.formats import read_any
 from checker.operations import History
 from checker.progress import Progress
-from checker.report import REPORT_FILE, echo_verdict, write_reports
+from checker.report import REPORT_FILE, echo_verdict, rechecked_folder, write_reports
 from checker.report.summary import result
 from checker.run_file import RunFile, manifest_of
 from checker.terminal import echo, echo_json
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import read_traces
 from checker.untrusted import require_regular_files
-from checker.verdict import ACCEPTED, HISTORY, REFUSED, UNCHECKED, VERDICT_FILE, Check, Status, Verdict, read_verdict
+from checker.verdict import (
+    ACCEPTED,
+    HISTORY,
+    REFUSED,
+    UNCHECKED,
+    VERDICT_FILE,
+    Check,
+    Status,
+    Verdict,
+    recorded_verdict,
+)
 
 QUICK_SHARE: Final = 0.1
 """The fraction of the deadline that one of several files may use before it gets a process of its own."""
@@ -129,7 +139,7 @@ def _checked(
     began_s, name, history = time.monotonic(), run.resolve().name, None
     try:
         require_regular_files(run)
-        folder = out or _report_folder(run)
+        folder = out or (rechecked_folder(run) if run.is_dir() else None)
         model = find_model(model_name or _recorded_model(run))
         with Progress("history", f"reading {run}") as progress:
             history, notes = read_any(run, model, deadline_s)
@@ -157,23 +167,9 @@ def _check_history(
     return list(within(deadline_s, [lambda: check_traced_history(traced, model.name)]))
 
 
-def _report_folder(run: Path) -> Path | None:
-    folder = run / "rechecked"
-    if folder.is_symlink():
-        raise CannotCheck(f"{folder}: is a link, so reports would be written elsewhere; name a folder with --out")
-    return folder if run.is_dir() else None
-
-
-def _last_verdict(run: Path) -> Verdict:
-    try:
-        return read_verdict(run / VERDICT_FILE)
-    except CannotCheck:
-        return Verdict(checks=[])
-
-
 def _require_whole(run: Path, history: History) -> None:
     """Raise CannotCheck if the history has fewer operations than the run's last verdict counted."""
-    counted = sum(_last_verdict(run).check(HISTORY).outcomes.values())
+    counted = sum(recorded_verdict(run).check(HISTORY).outcomes.values())
     if counted > len(history.operations):
         raise CannotCheck(
             f"{run / VERDICT_FILE} counts {counted:,} operations, but the history has {len(history.operations):,}; "
@@ -187,7 +183,7 @@ def _recorded_model(run: Path) -> str:
     Raises CannotCheck if there is none, or if the model is a Python file. A run may come from someone else, and must
     not choose code to execute.
     """
-    name = _last_verdict(run).model
+    name = recorded_verdict(run).model
     if not name and RunFile.read(run).manifest:
         name = manifests.read(manifest_of(run)).history or ""
     if not name or name.endswith(".py"):

@@ -2,18 +2,23 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
+from msgspec.structs import replace
 
 from checker.cli.options import AsJson, Libraries, ManifestFile, Strict, Timeout, TlcJar, Verbose
 from checker.errors import CannotCheck
 from checker.progress import Progress
-from checker.report import REPORT_FILE, as_junit, echo_verdict, write_reports
+from checker.report import REPORT_FILE, as_junit, echo_verdict, rechecked_folder, write_reports
 from checker.terminal import echo, echo_json
 from checker.trace.load import is_trace_folder
 from checker.trace_module.check import ModuleOptions, verify_logs
+from checker.untrusted import require_no_link
+from checker.verdict import recorded_verdict
 from checker.verify import Options, verify
+
+_SEVERITY: Final = {"accepted": 0, "unchecked": 1, "refused": 2}
 
 
 def verify_command(
@@ -106,6 +111,9 @@ def verify_command(
     TLC checks that the spec allows every event that the nodes recorded, and a consistency model checks the responses
     that clients received.
 
+    The run's verdict.json is replaced only by a worse verdict, or by one that repeats all its checks. Otherwise the
+    reports go to RUN/rechecked.
+
     Trace folders have no history of clients, so only their traces are checked. Nothing is written into them; give --out
     for a report.
 
@@ -138,9 +146,16 @@ def verify_command(
             verdict = verify_logs(directories, wanted, options, progress.notify)
         else:
             verdict = verify(run, options, progress.notify)
+    earlier = recorded_verdict(run)
+    is_narrower = bool(earlier.checks) and (since_ms is not None or not verdict.repeats(earlier))
+    if is_narrower:
+        verdict = replace(verdict, wider_status=earlier.status)
     exit_code, evidence = verdict.exit_code, None
     try:
+        if is_narrower and _SEVERITY[verdict.status] <= _SEVERITY[earlier.status]:
+            out = out or rechecked_folder(run)
         if junit is not None:
+            require_no_link(junit)
             junit.parent.mkdir(parents=True, exist_ok=True)
             junit.write_bytes(as_junit(verdict))
         if out is not None or (run.is_dir() and not (more_dirs or trace_module or is_trace_folder(run))):

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from checker.errors import CannotCheck
 from checker.operations import History
 from checker.report.evidence import Evidence, gather
 from checker.report.page import as_html
@@ -16,10 +17,18 @@ from checker.report.summary import as_junit, as_text, echo_verdict
 from checker.untrusted import replace_file, require_regular_files
 from checker.verdict import VERDICT_FILE, Verdict
 
-__all__ = ["JUNIT_FILE", "REPORT_FILE", "as_junit", "as_text", "echo_verdict", "write_reports"]
+__all__ = ["JUNIT_FILE", "REPORT_FILE", "as_junit", "as_text", "echo_verdict", "rechecked_folder", "write_reports"]
 
 REPORT_FILE: Final = "report.html"
 JUNIT_FILE: Final = "junit.xml"
+
+
+def rechecked_folder(run: Path) -> Path:
+    """Return the folder for reports that must not replace a run's own. Raises CannotCheck if that folder is a link."""
+    folder = run / "rechecked"
+    if folder.is_symlink():
+        raise CannotCheck(f"{folder}: is a link, so reports would be written elsewhere; name a folder with --out")
+    return folder
 
 
 def write_reports(

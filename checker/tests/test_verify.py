@@ -11,9 +11,10 @@ from typer.testing import CliRunner
 
 from checker.cli.main import app
 from checker.replay.explain import NOT_A_STEP
+from checker.report import write_reports
 from checker.tests.conftest import TOY, LockRun
 from checker.tests.support import event_of, refusals_of
-from checker.verdict import Verdict
+from checker.verdict import Anomaly, Check, Verdict, recorded_verdict
 from checker.verify import Options, verify
 
 
@@ -309,3 +310,19 @@ def test_since_replays_only_recently_used_keys_but_from_their_beginning(lock: Lo
     lock.turns(20, "gate")
     verdict = verify(lock.write(), Options(manifest=lock.manifest, since_ms=15))
     assert (verdict.status, verdict.replay.traces, verdict.events) == ("accepted", 1, 3 * 20 + 1)
+
+
+@pytest.mark.gate
+def test_a_runs_verdict_is_replaced_only_by_a_worse_one_or_by_one_that_repeats_its_checks(lock: LockRun) -> None:
+    def after_verifying(earlier: Check) -> tuple[str, str]:
+        write_reports(Verdict(checks=[earlier]), lock.write())
+        output = CliRunner().invoke(app, ["verify", str(lock.path), "--manifest", str(lock.manifest)]).stdout
+        return recorded_verdict(lock.path).status, output.splitlines()[-1]
+
+    lock.turns(1)
+    status, last_line = after_verifying(Check("history", [Anomaly("stale-read", "")]))
+    assert status == "refused" and "says refused" in last_line
+    assert recorded_verdict(lock.path / "rechecked").status == "accepted"
+    assert after_verifying(Check("trace", [Anomaly("not-a-step", "")]))[0] == "accepted"
+    lock.turns(1, "gate", step=-1)
+    assert after_verifying(Check("history"))[0] == "refused"
