@@ -153,15 +153,8 @@ class Scope(msgspec.Struct, frozen=True):
         return [line for part in parts for line in part.lines()]
 
     def limits(self) -> Iterator[str]:
-        """Yield a sentence for each gap in what TLC has checked. Fields and variables are counted, not listed."""
+        """Yield a sentence for each gap in what TLC has checked. Only `lines` lists unconstrained fields."""
         yield from (limit for spec in self.specs for limit in spec.limits())
-        gaps = [each.unconstrained for each in self.specs]
-        counts = {
-            "logged field": sum(len(each.unread_fields + each.ineffective_fields) for each in gaps),
-            "spec variable": sum(len(each.variables) for each in gaps),
-        }
-        if left_out := [counted(count, noun) for noun, count in counts.items() if count]:
-            yield f"the comparison of events with the spec leaves out {' and '.join(left_out)}"
 
     def claim(self, specs: str) -> str:
         """Return what a replay without a refusal proves. `specs` names the specs, in words."""
