@@ -54,8 +54,6 @@ TraceNext ==
     /\ TraceIsStepOfNext = TRUE
     /\ cursor' = IF traceStep' = <<0, 0>> THEN cursor + 1 ELSE cursor
     /\ UNCHANGED trace
-
-TraceAccepted == cursor <= Len(Traces[trace]) \/ PrintT(<<"OK", trace>>)
 """
 # A register of TLC holds the number of the trace that has just reached its end, whose remaining states then get no
 # successors. The register is set only after the last state has been checked: to report a violation, TLC must be able to
@@ -168,7 +166,7 @@ def driver_of(manifest: Manifest) -> Driver:
     ]
     module = "\n".join(lines)
     step = "TraceSearch" if manifest.is_depth_first else "TraceNext"
-    config = f"INIT TraceInit\nNEXT {step}\nCONSTRAINT TraceAccepted\n{values}{assignments}"
+    config = f"INIT TraceInit\nNEXT {step}\n{values}{assignments}"
     config += "".join(f"INVARIANT {name}\n" for name in spec.invariants)
     config += "".join(f"PROPERTY {name}\n" for name in due.properties)
     return Driver(module, config, _parse(manifest, texts | {GENERATED_MODULE: module}), due.checks)

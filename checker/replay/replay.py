@@ -9,7 +9,7 @@ Only a generated trace module may do without a canary, because a log need not ha
 TLC stops with an error at a value of the wrong type, or outside a function's domain. That error refuses its trace, or
 the canary, and the rest of the batch is then replayed again.
 
-A trace module must have the variables `trace` and `cursor`, and a constraint that prints <<"OK", trace>> at the end.
+A trace module must have the variables `trace` and `cursor`. A generated module extends it, and prints the results.
 """
 
 import re
@@ -30,6 +30,7 @@ from checker.replay.driver import STEP, Driver, driver_of
 from checker.replay.trace_data import data_module
 from checker.scope import Detail, Release
 from checker.tla import tlc, tlc_config
+from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
 from checker.trace.behaviours import Segment, segments_of
 from checker.trace.causes import BrokenRule, CauseRules
@@ -59,14 +60,14 @@ NO_CANARY: Final = (
     "would be refused; log one of the fields in `canary`, or add one that is logged"
 )
 
+REPLAYED: Final = "TraceReplayed"
 LOCATOR: Final = "Locate"
 ENDING: Final = "Ending"
 WATCHER: Final = "TraceWatched"
 
-_PRINT_AT: Final = 'PrintT(<<"AT", trace, cursor>>)'
-_OK = re.compile(r'^<<"OK", (\d+)>>$')
-_AT = re.compile(r'^<<"AT", (\d+), (\d+)>>$')
-_END = re.compile(r'^<<\s*"END",\s*(\d+),\s*"(.*)"\s*>>$', re.DOTALL)
+_ACCEPTED, _AT, _END = Mark("accepted"), Mark("at"), Mark("end")
+_PRINT_AT: Final = _AT.print("trace", "cursor")
+_REPORTS_ACCEPTANCE: Final = f"TraceEnded__ == cursor <= Len(Traces[trace]) \\/ {_ACCEPTED.print('trace')}"
 _IN_INVARIANT = re.compile(r"Evaluating (?:invariant|action property) .* failed")
 _VARIABLE = re.compile(r"^/\\ (\w+) = (\d+)$", re.MULTILINE)
 
@@ -239,10 +240,10 @@ class Replay:
         if needs_canary and (found := canary.corrupted(self.packer, packed)):
             batch.canary_segment, batch.canary = numbers[found[0]], found[1]
         self._write_data(batch.folder, packed if batch.canary is None else [*packed, batch.canary])
-        module = ENDING if self.traces.is_piece else None
-        if module:
-            self._write_beside(batch, module, *printing_ends(self.driver.variables))
-        self._running.append((batch, self.pool.submit(self._run_watched, batch, module)))
+        self._write_beside(
+            batch, REPLAYED, *(printing_ends(self.driver.variables) if self.traces.is_piece else ("", ""))
+        )
+        self._running.append((batch, self.pool.submit(self._run_watched, batch)))
 
     def _check_and_count(self, key: int) -> list[Record]:
         """Apply the rules on causes to a whole behaviour, add it to the coverage, and return its decoded events."""
@@ -273,20 +274,20 @@ class Replay:
         with (folder / "TraceData.tla").open("w", encoding="utf-8") as file:
             file.writelines(data_module(self.packer, packed))
 
-    def _run(self, batch: Batch, module: str | None = None, timeout_s: float | None = None) -> tlc.TlcResult:
+    def _run(self, batch: Batch, module: str, timeout_s: float | None = None) -> tlc.TlcResult:
         return self._tool.replay(
-            batch.folder / f"{module or self.manifest.trace_module}.tla",
+            batch.folder / f"{module}.tla",
             libraries=self.manifest.search_path,
             heap_mb=max(HEAP_MB, HEAP_BYTES_AN_EVENT * sum(map(len, batch.events)) // 2**20),
             timeout_s=timeout_s or self._timeout_s,
         )
 
-    def _run_watched(self, batch: Batch, module: str | None) -> tlc.TlcResult:
+    def _run_watched(self, batch: Batch) -> tlc.TlcResult:
         """Run TLC on a batch. If a value does not fit in an unknown state, run it again, printing each position.
 
         The bundled TLC omits the behaviour if the error is in an operator of a standard module, such as `<`.
         """
-        outcome = self._run(batch, module)
+        outcome = self._run(batch, REPLAYED)
         step = "".join(tlc_config.names(self.driver.config, "NEXT"))
         if not step or not mismatch(outcome.error) or _stopping_event(outcome)[0]:
             return outcome
@@ -418,10 +419,8 @@ class Replay:
             replayed.reasons.append(self._reason(batch, outcome))
             return
         last: dict[int, int] = {}
-        for line in outcome.printed:
-            if match := _AT.match(line):
-                number = int(match[1])
-                last[number] = max(last.get(number, 0), int(match[2]))
+        for number, cursor in _AT.found_in(outcome.printed):
+            last[number] = max(last.get(number, 0), int(cursor))
         for number, (segment, trace) in enumerate(zip(located, packed, strict=True), start=1):
             if number not in last:
                 name = self.traces.keys[trace.key]
@@ -497,24 +496,24 @@ class Replay:
         return self._run(batch, name, timeout_s), batch
 
     def _write_beside(self, batch: Batch, name: str, definitions: str, config: str) -> None:
-        text = f"---- MODULE {name} ----\nEXTENDS {self.manifest.trace_module}\n{definitions}\n====\n"
+        text = f"---- MODULE {name} ----\nEXTENDS {self.manifest.trace_module}, TLC\n"
+        text += f"{_REPORTS_ACCEPTANCE}\n{definitions}\n====\n"
         (batch.folder / f"{name}.tla").write_text(text, encoding="utf-8")
-        whole = f"{self.driver.config}\n{config}\n"
+        whole = f"{self.driver.config}\nCONSTRAINT TraceEnded__\n{config}\n"
         (batch.folder / f"{name}.cfg").write_text(whole, encoding="utf-8")
 
 
 def printing_ends(variables: Iterable[str]) -> tuple[str, str]:
     """Return a TLA+ definition and a configuration line that print these variables at the end of each trace."""
     record = ", ".join(f"{name} |-> {name}" for name in variables)
-    definition = f'AtEnd == cursor <= Len(Traces[trace]) \\/ PrintT(<<"END", trace, ToString([{record}])>>)'
+    definition = "AtEnd == cursor <= Len(Traces[trace]) \\/ " + _END.print("trace", f"ToString([{record}])")
     return definition, "CONSTRAINT AtEnd"
 
 
 def printed_ends(outcome: tlc.TlcResult) -> Iterator[tuple[int, str]]:
     """Yield (index of the trace from 0, TLA+ record of its variables) for each final state that TLC printed."""
-    for line in outcome.printed:
-        if match := _END.match(line):
-            yield int(match[1]) - 1, match[2].replace('\\"', '"').replace("\\\\", "\\")
+    for number, string in _END.found_in(outcome.printed):
+        yield number - 1, string[1:-1].replace('\\"', '"').replace("\\\\", "\\")
 
 
 def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
@@ -536,7 +535,7 @@ def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
 
 def _reached(outcome: tlc.TlcResult) -> set[int]:
     """Return the numbers, counted from 1, of the traces whose end TLC reached."""
-    return {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
+    return {number for number, _ in _ACCEPTED.found_in(outcome.printed)}
 
 
 def _last_state(outcome: tlc.TlcResult) -> str:
@@ -552,8 +551,8 @@ def _stopping_event(outcome: tlc.TlcResult) -> tuple[int, int]:
 
     The trace is 0 if TLC did not stop in a trace. The position is -1 for the initial state.
     """
-    if watched := next(filter(None, map(_AT.match, reversed(outcome.printed))), None):
-        return int(watched[1]), int(watched[2]) - 1
+    if watched := next(_AT.found_in(reversed(outcome.printed)), None):
+        return watched[0], int(watched[1]) - 1
     state = _last_state(outcome)
     number, cursor = _position(state)
     is_after_step = outcome.violated or not outcome.behaviour or _IN_INVARIANT.search(outcome.error or "")

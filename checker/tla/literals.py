@@ -1,7 +1,8 @@
 """JSON values as TLA+ literals, for the domains of type `value`, and TLC's values as JSON.
 
 Arrays are sequences and objects are records. What JSON lacks is written as in Apalache's Informal Trace Format
-(ADR-015): {"#set": [1, 2]} and {"#map": [[key, value], ...]}.
+(ADR-015): {"#set": [1, 2]} and {"#map": [[key, value], ...]}. That format's {"#bigint": "12"} and {"#tup": [1, 2]}
+are read too.
 """
 
 import re
@@ -72,6 +73,10 @@ def literal(value: object, *, sets: bool = False, model_values: Collection[str] 
             return _constant(value)
         case str():
             return '"' + "".join(map(_escaped, value)) + '"'
+        case {"#bigint": str(digits)}:
+            return inner(int(digits))
+        case {"#tup": list(items)}:
+            return inner(tuple(items))
         case {"#set": list(members)}:
             return "{" + ", ".join(inner(member) for member in members) + "}"
         case {"#map": list(pairs)} if all(isinstance(pair, list) and len(pair) == 2 for pair in pairs):
@@ -97,6 +102,8 @@ def corrupted(value: object) -> object:
             return value + CORRUPTION if value + CORRUPTION <= INTEGER_MAX else value - CORRUPTION
         case str():
             return value + "?"
+        case {"#bigint": str(digits)}:
+            return corrupted(int(digits))
         case {"#set": list(members)}:
             return {"#set": [*members, None]}
         case {"#map": [[key, item], *rest]}:

@@ -523,12 +523,12 @@ def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
     for code, severity, text in messages:
         if place := _EVALUATED.match(text):
             evaluated.add((place[3], int(place[1]), int(place[2])))
-        elif counted := counts(text):
-            generated, distinct = counted
-        elif found := _COLLISION.search(text):
-            collision = found.group(1)
         elif severity == _STATE:
             behaviour.append(text)
+        elif severity not in (_ERROR, _BUG) and (counted := counts(text)):  # an error may quote a log
+            generated, distinct = counted
+        elif severity not in (_ERROR, _BUG) and (found := _COLLISION.search(text)):
+            collision = found.group(1)
         elif code == _DEADLOCK:
             violated = violated or DEADLOCK
         elif code == _TEMPORAL:
@@ -581,7 +581,7 @@ def _messages(output: str) -> tuple[list[tuple[int, int, str]], list[str], list[
     parsing = False
     open_message: tuple[int, int] | None = None
     body: list[str] = []
-    for line in output.splitlines():
+    for line in output.split("\n"):  # a string from a log may have other kinds of line breaks
         if open_message is None and (start := _START.match(line)):
             open_message = (int(start.group(1)), int(start.group(2)))
             body = []

@@ -23,7 +23,7 @@ from checker.progress import Notify
 from checker.replay.probe import verbatim
 from checker.scope import counted
 from checker.tla import temporal, tla_source, tlc_config
-from checker.tla.literals import CORRUPTION, as_json
+from checker.tla.literals import CORRUPTION, INTEGER_MAX, as_json
 from checker.tla.sany import Level
 from checker.tla.tla_formula import OR, Exists, Junction, one_line, outermost
 from checker.tla.tla_source import Source
@@ -281,7 +281,7 @@ def _wrong(value: Any, sign: int, amount: int) -> Any:
         case bool():
             return not value
         case int() | float():
-            return value + sign * (amount + abs(value))
+            return max(-INTEGER_MAX, min(value + sign * (amount + abs(value)), INTEGER_MAX))
         case str():
             return f"{value}?{amount}"
         case _:

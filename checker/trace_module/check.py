@@ -14,7 +14,7 @@ from checker.progress import Notify
 from checker.scope import Detail, Scope, counted
 from checker.tla import tlc
 from checker.trace_module.audit import AUDIT, Audit, read_waivers, spec_formulas
-from checker.trace_module.log import Log, read_log
+from checker.trace_module.log import Log, placeholder_fields, read_log
 from checker.trace_module.module import TraceModule, read_module
 from checker.trace_module.refusal import explain
 from checker.trace_module.search import Outcome, search
@@ -86,6 +86,10 @@ def _checks(
         notify(f"checked {len(total.keys)} of {counted(len(files), 'log')}")
     if left_out := sum(max(0, len(log.records) - outcome.length) for log, outcome in accepted):
         total.notes.append(f"the module leaves {counted(left_out, 'record')} out of {module.events}")
+    if fields := placeholder_fields(record for log, _ in accepted for record in log.records):
+        total.notes.append(
+            f"TLC has only integers of 32 bits, and got other numbers as text in: {', '.join(sorted(fields))}"
+        )
     if spec is None:
         return [total]
     if total.status != "accepted":

@@ -4,7 +4,6 @@ Modules name their log in many ways, so the copies get another argument wherever
 Json and IOUtils gets substitutes, in which the content of each file and the environment are literals.
 """
 
-import json
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,7 +17,7 @@ from checker.tla.literals import literal
 from checker.tla.tla_formula import one_line
 from checker.tla.tla_source import Source
 from checker.tla.tlc import Tool
-from checker.trace_module.log import Log, read_json
+from checker.trace_module.log import Log, placeholder_fields, read_json
 
 LOG_FILE: Final = "log.json"
 _READ: Final = re.compile(r"\b(nd)?JsonDeserialize\s*\((?![^()]*\)\s*==)")
@@ -117,6 +116,10 @@ class Inputs:
         files = {LOG_FILE: log.value}
         for path, has_lines in self._others.items():
             values = read_json(path, has_lines=has_lines)
+            if fields := placeholder_fields(values.values()):  # a current TLC reads the original
+                raise CannotCheck(
+                    f"{path}: TLC has only integers of 32 bits; change or remove the field {min(fields)!r}"
+                )
             files[str(path)] = list(values.values()) if has_lines else values[0]
         write_modules(self._texts | substitutes(self.tool, self.libraries, files, self._environment), folder)
         (folder / LOG_FILE).write_text(log.text, encoding="utf-8")
@@ -163,16 +166,13 @@ def _variables_in(text: str) -> dict[str, str]:
 
 
 def _json_literal(value: Any) -> str:
-    """Return a JSON value as TLC's own module Json reads it: numbers lose their fraction, and wrap at 32 bits."""
+    """Return a JSON value as TLC's own module Json reads it."""
     if isinstance(value, list):  # SANY is very slow on long lines
         return "<<" + ",\n".join(map(_json_literal, value)) + ">>"
     if isinstance(value, dict) and value:
         if all(re.fullmatch(r"[a-z]\w*", name, re.ASCII) for name in value):
             return "[" + ", ".join(f"{name} |-> {_json_literal(each)}" for name, each in value.items()) + "]"
         return "(" + " @@ ".join(f"{literal(name)} :> {_json_literal(each)}" for name, each in value.items()) + ")"
-    if isinstance(value, bool | str | dict):
-        return literal(value)
-    try:
-        return literal((int(value) + 2**31) % 2**32 - 2**31)
-    except (TypeError, ValueError, OverflowError):
-        raise CannotCheck(f"TLC cannot read the JSON value {json.dumps(value)}; leave such fields out") from None
+    if value is None:
+        raise CannotCheck("TLC cannot read the JSON value null; leave such fields out")
+    return literal(value)

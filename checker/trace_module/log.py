@@ -1,18 +1,27 @@
 """The JSON logs that a trace module reads. Nothing is assumed about their fields."""
 
 import json
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final
 
 from checker.errors import CannotCheck
+from checker.terminal import one_line
+from checker.tla.literals import INTEGER_MAX
 
 UNNAMED: Final = "(unnamed)"
 """The kind of an event that lacks the field which names the kind."""
 KIND_FIELDS: Final = ("event", "action", "name", "type", "kind", "op", "function")
 """The usual names of the field that says what happened, in order of preference."""
+_NO_INTEGER: Final = " is not an integer of 32 bits"
+"""The end of the string that TLC gets in the place of a number which it would truncate.
+
+Logs often have such numbers in fields that nobody reads, such as times. If a module computes with one, TLC fails.
+"""
 
 
 @dataclass(frozen=True)
@@ -46,21 +55,57 @@ class Log:
 def read_json(file: Path, *, has_lines: bool) -> dict[int, Any]:
     """Return the JSON value of each line by its number or, if `has_lines` is false, that of the whole file under 0.
 
+    A number that TLC cannot represent becomes a placeholder, which is a string.
+
     Raises:
-        CannotCheck: The file cannot be read, or is not JSON.
+        CannotCheck: The file cannot be read or is not JSON, or the name of a field has a line break.
     """
     values, number = {}, 0
     try:
         text = file.read_text(encoding="utf-8")
         for number, piece in enumerate(text.split("\n"), 1) if has_lines else [(0, text)]:
             if piece.strip() or not has_lines:
-                values[number] = json.loads(piece)
+                values[number] = json.loads(
+                    piece, parse_int=_number, parse_float=_number, parse_constant=_number, object_hook=_record
+                )
     except OSError as error:
         raise CannotCheck(f"{file}: {error.strerror}; name a file with JSON") from None
-    except (ValueError, RecursionError) as error:
+    except CannotCheck as error:
+        raise CannotCheck(f"{file}:{number or 1}: {error}") from None
+    except (ValueError, ArithmeticError, RecursionError) as error:
         form = "one JSON value on each line" if has_lines else "one JSON document"
         raise CannotCheck(f"{file}:{number or 1}: {error}; the module expects {form}") from None
     return values
+
+
+def _number(text: str) -> int | str:
+    number = Decimal(text)
+    fits = number.is_finite() and abs(number) <= INTEGER_MAX and number == int(number)
+    return int(number) if fits else text + _NO_INTEGER
+
+
+def _record(fields: dict[str, Any]) -> dict[str, Any]:
+    for name in fields:
+        if "\n" in name or "\r" in name:  # TLC prints names as they are, so this one could imitate TLC's messages
+            raise CannotCheck(f"the name of the field {name!r} has a line break; rename the field")
+    return fields
+
+
+def placeholder_fields(records: Iterable[Any]) -> set[str]:
+    """Return the paths of the fields in which `read_json` has replaced a number that TLC cannot represent."""
+    fields = (pair for record in records for pair in fields_of(record))
+    return {path for path, value in fields if isinstance(value, str) and value.endswith(_NO_INTEGER)}
+
+
+def require_no_placeholder(error: str, events: Sequence[str]) -> None:
+    """Raise CannotCheck if an error of TLC may concern a number that `read_json` has replaced.
+
+    `events` are the printed events up to the error. They are needed because a current TLC may name only the type.
+    """
+    placeholder = rf'"([-+.\w]+{_NO_INTEGER})"'
+    quoted = re.search(rf"(?<!\|-> ){placeholder}", error)  # a whole record has all kinds of fields
+    if found := quoted or ("StringValue" in error and re.search(placeholder, " ".join(reversed(events)))):
+        raise CannotCheck(f"{found[1]}, so TLC cannot compute with it; log a smaller number, such as its rank")
 
 
 def read_log(file: Path, *, has_lines: bool) -> Log:
@@ -109,4 +154,4 @@ def kind_field(records: Iterable[Any], strings: Collection[str]) -> str:
 
 def kind_of(record: Any, field: str) -> str:
     """Return the kind of an event, given the result of `kind_field`."""
-    return str(dict(fields_of(record)).get(field, UNNAMED))
+    return one_line(str(dict(fields_of(record)).get(field, UNNAMED)))

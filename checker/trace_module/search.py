@@ -8,7 +8,6 @@ Steps are explored in the module's own order, unless the log has only the names 
 the position are then explored last, for the reason that checker/replay/driver.py gives.
 """
 
-import re
 import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -19,9 +18,10 @@ from checker.errors import CannotCheck
 from checker.replay.probe import verbatim
 from checker.tla import counterexample, tlc_config
 from checker.tla.literals import literal
+from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
 from checker.tla.tlc import TEMPORAL, TlcResult
-from checker.trace_module.log import Log, fields_of
+from checker.trace_module.log import Log, fields_of, require_no_placeholder
 from checker.trace_module.module import TraceModule, variables_behind
 
 MODULE: Final = "TraceSearch__"
@@ -31,23 +31,23 @@ NOTES: Final = "notes__"
 REGISTER: Final = 9999
 """The register of TLC that holds the highest position so far. Modules and the probe use lower numbers."""
 HEAP_MB: Final = 4096
-_PRINTED: Final = re.compile(r'<<\s*"(start|reached|end)__",\s*(-?\d+),\s*(.*?)\s*>>', re.DOTALL)
+_START, _REACHED, _END = Mark("start"), Mark("reached"), Mark("end")
 _TEMPLATE: Final = r"""---- MODULE {module} ----
 EXTENDS {name}, Integers, Sequences, TLC
 VARIABLES position__, notes__
 Length__ == Len({events})
 {definitions}
 Init__ == {init} /\ position__ = ({position}) /\ notes__ = {first_notes}
-    /\ TLCSet({register}, 0) /\ PrintT(<<"start__", position__, Length__>>)
+    /\ TLCSet({register}, 0) /\ {print_start}
 Reached__ ==
     IF position__ > TLCGet({register}) /\ position__ <= Length__
-    THEN TLCSet({register}, position__) /\ PrintT(<<"reached__", position__, {events}[position__]>>)
+    THEN TLCSet({register}, position__) /\ {print_reached}
     ELSE TRUE
 Step__ == {next}
 Stutters__ == {has_only_names} /\ Step__ /\ ToString(<<{others}>>') = ToString(<<{others}>>)
 Next__ ==
     IF position__ > Length__ /\ {goal}
-    THEN PrintT(<<"end__", position__, notes__>>) /\ TLCSet("exit", TRUE) /\ FALSE
+    THEN {print_end} /\ TLCSet("exit", TRUE) /\ FALSE
     ELSE Reached__ /\ {before} /\ (Stutters__ \/ Step__) /\ position__' = ({position})' /\ {after}
         /\ notes__' = notes__ \cup {notes}
 View__ == <<position__, {view}>>
@@ -101,6 +101,9 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
     """Run the search, and return TLC's result. Raises CannotCheck if TLC cannot be started."""
     of_position = variables_behind(module.source, module.position)
     text = _TEMPLATE.format(
+        print_start=_START.print(POSITION, "Length__"),
+        print_reached=_REACHED.print(POSITION, f"{module.events}[{POSITION}]"),
+        print_end=_END.print(POSITION, NOTES),
         module=MODULE,
         register=REGISTER,
         name=module.name,
@@ -135,10 +138,8 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
     Raises:
         CannotCheck: TLC has failed or timed out, or the module has no initial state or no event to consume.
     """
-    printed: dict[str, dict[int, str]] = {"start": {}, "reached": {}, "end": {}}
-    for found in filter(None, map(_PRINTED.fullmatch, result.printed)):
-        printed[found[1]][int(found[2])] = found[3]
-    starts, events, ends = printed.values()
+    starts, events, ends = (dict(mark.found_in(result.printed)) for mark in (_START, _REACHED, _END))
+    require_no_placeholder(result.error or "", list(events.values()))
     steps = counterexample.parse(result.behaviour).steps
     states = [each.values for each in steps if each.values.get(POSITION, "").isdecimal()]
     misfit = (mismatch(result.error) or result.false_formula) if states or events else None

@@ -151,10 +151,6 @@ TraceNext ==
 
 TraceSpec == TraceInit /\ [][TraceNext]_<<vars, tieringVars, granted, trace, cursor, pending>>
 
-(* A constraint that prints each trace whose end is reached: the checker takes the set *)
-(* difference.                                                                         *)
-TraceAccepted == cursor <= Len(Traces[trace]) \/ PrintT(<<"OK", trace>>)
-
 (* The successor of a state is a function of trace and cursor.  Hashing only these can hide a *)
 (* second behaviour, never invent one: it may cause a wrong refusal, but no wrong acceptance. *)
 TraceView == <<trace, cursor>>

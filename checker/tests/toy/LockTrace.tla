@@ -30,6 +30,4 @@ TraceNext ==
        \/ Kind(Event) = K_Look /\ ReplayLook(Event)
     /\ cursor' = cursor + 1
     /\ UNCHANGED trace
-
-TraceAccepted == cursor <= Len(Traces[trace]) \/ PrintT(<<"OK", trace>>)
 =============================================================================

@@ -12,6 +12,7 @@ from checker.errors import CannotCheck
 from checker.replay.driver import driver_of
 from checker.tests.relay_logs import RELAY, UNSPLIT, Line, line, write_log, write_manifest
 from checker.tests.support import event_of, refusals_of
+from checker.tla.literals import corrupted, literal
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.causes import CauseRules
@@ -242,3 +243,10 @@ def test_an_event_with_ranges_belongs_to_each_key_in_them_that_any_event_names(t
     assert {event.key: event.fields["at"] for event in first} == {"a": 1, "b": 2, "c": 2, "z": 3}
     with pytest.raises(CannotCheck, match=r"ndjson:1: 'case' is no list of keys and ranges"):
         read_traces(write_log(tmp_path, [line("n", "Raise", case=[{"stop": "b"}])]), manifest)
+
+
+def test_the_integers_and_tuples_of_apalaches_format_are_read() -> None:
+    assert literal({"#tup": [{"#bigint": "-12"}, [1]]}, sets=True) == "<<-12, {1}>>"
+    assert literal(corrupted({"#bigint": "1"})) == "1001"
+    with pytest.raises(ValueError, match="32 bits"):
+        literal({"#bigint": str(2**32 + 1)})

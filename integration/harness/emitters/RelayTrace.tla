@@ -23,6 +23,4 @@ TraceNext ==
        \/ Kind(Event) = K_Tick /\ ReplayTick(Event)
     /\ cursor' = cursor + 1
     /\ UNCHANGED trace
-
-TraceAccepted == cursor <= Len(Traces[trace]) \/ PrintT(<<"OK", trace>>)
 =============================================================================
