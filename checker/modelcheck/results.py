@@ -168,12 +168,12 @@ def promises(model: BoundedModel) -> list[Theorem]:
 def checks_of(name: str, source: tla_source.Source) -> Sequence[str]:
     """Return the invariants or properties that a name in a theorem stands for.
 
-    If the name is defined as a bulleted conjunction of other names, the result has those names. Otherwise the result
+    If the name is defined as a conjunction of other names, the result has those names. Otherwise the result
     has only the name itself.
     """
     conjuncts = source.definitions[name].conjuncts if name in source.definitions else ()
-    is_list = conjuncts and all(re.fullmatch(r"\w+", conjunct) for conjunct in conjuncts)
-    return conjuncts if is_list else (name,)
+    is_list = conjuncts and all(each.operator.isidentifier() and not each.operands for each in conjuncts)
+    return tuple(each.name for each in conjuncts) if is_list else (name,)
 
 
 def sentence(name: str) -> str:

@@ -7,25 +7,19 @@ a flat list of conjuncts. A guard becomes TRUE, and so does each operand of a co
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
 from checker.replay.conditions import applied_action, operators
 from checker.replay.driver import source_of
+from checker.tla import expression as ex
 from checker.tla import tla_source
+from checker.tla.expression import Expression
+from checker.tla.libraries import without_comments
+from checker.tla.tla_source import one_line
 from checker.trace.manifest import Manifest
 
-_ASSIGNMENT = re.compile(r"^(\w+)'\s*=(?!=)")
 _AND: Final = "/\\"
-_OPENING, _CLOSING = ("(", "[", "{", "<<"), (")", "]", "}", ">>")
-_REACHING: Final = ("\\A", "\\E", "CHOOSE", "IF", "LET")
-"""Tokens whose scope extends as far to the right as possible: up to a closing bracket, or to a token that ends it."""
-
-_LOOSER: Final = ("\\/", "=>", "<=>", ":", "==", "THEN", "ELSE", "IN", ",")
-"""Tokens that bind less tightly than a conjunction, and so end its operands."""
-
-_ENDED_BY: Final = {"THEN": ("IF",), "ELSE": ("IF",), "IN": ("LET",), "==": ("LET",)}
-"""The keywords that continue an IF or a LET, each with its opening keyword. They end all scopes opened since then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +58,9 @@ def weakenings(manifest: Manifest) -> list[Weakening]:
     """
     source = source_of(manifest)
     return [
-        Weakening(operator.name, conjunct, part, instead, weak, operator.module, lines)
+        Weakening(operator.name, source.text(conjunct), part, instead, weak, operator.module, _lines(conjunct))
         for operator in operators(manifest, source)
-        for conjunct, lines in zip(operator.conjuncts, operator.lines, strict=True)
+        for conjunct in operator.conjuncts
         for part, instead, weak in _ways(conjunct, source)
     ]
 
@@ -99,67 +93,28 @@ def switched(text: str, weakenings: Sequence[tuple[int, Weakening]], switch: str
     return re.sub(r"^EXTENDS ", f"EXTENDS {extended}, ", "".join(lines), count=1, flags=re.MULTILINE)
 
 
-def _ways(conjunct: str, source: tla_source.Source) -> Iterator[tuple[str, str, str]]:
+def _ways(conjunct: Expression, source: tla_source.Source) -> Iterator[tuple[str, str, str]]:
     """Yield (removed part, replacement, resulting conjunct) for each way to weaken one conjunct."""
-    if assigned := _ASSIGNMENT.match(conjunct):
-        instead = f"UNCHANGED {assigned[1]}"
-        yield conjunct, instead, instead
-    elif not tla_source.has_prime(conjunct) and applied_action(conjunct, source) is None:
-        yield conjunct, "TRUE", "TRUE"
-        for begin, end in parts(conjunct):
-            yield conjunct[begin:end], "TRUE", f"{conjunct[:begin]}TRUE{conjunct[end:]}"
+    if conjunct.operator == "=" and conjunct.operands[0].operator == ex.PRIME:
+        if not (assigned := conjunct.operands[0].operands[0]).operands:
+            instead = f"UNCHANGED {source.text(assigned)}"
+            yield source.text(conjunct), instead, instead
+    elif not conjunct.has_prime and applied_action(conjunct, source) is None:
+        for part in (conjunct, *parts(conjunct)):
+            assert conjunct.span and part.span
+            text, whole, own = source.texts[part.span.module], source.offsets(conjunct.span), source.offsets(part.span)
+            weak = f"{text[whole.start : own.start]}TRUE{text[own.stop : whole.stop]}"
+            yield source.text(part), "TRUE", one_line(without_comments(weak))
 
 
-def parts(text: str) -> list[tuple[int, int]]:
-    r"""Return the (start, end) character offsets of the operands of all conjunctions inside a TLA+ condition.
-
-    For example, the operands in `x => (a /\ b)` are `a` and `b`.
-    """
-    found: list[tuple[int, int]] = []
-    # open scopes: of brackets, and of each quantifier, IF or LET, which extend as far as they can
-    scopes = [_Scope("", 0)]
-
-    def close(at: int) -> None:
-        if scopes[-1].operands:
-            found.extend([*scopes[-1].operands, _stripped(text, scopes[-1].begin, at)])
-            scopes[-1].operands.clear()
-
-    def leave(at: int, openings: Sequence[str]) -> None:
-        while len(scopes) > 1 and scopes[-1].opening not in openings:
-            close(at)
-            scopes.pop()
-
-    for at, token in tla_source.tokens(text):
-        if token in _REACHING or token in _OPENING:
-            scopes.append(_Scope(token, at + len(token)))
-        elif token in _CLOSING:
-            leave(at, _OPENING)
-            close(at)
-            scopes.pop()
-        elif token == _AND:
-            scopes[-1].operands.append(_stripped(text, scopes[-1].begin, at))
-            scopes[-1].begin = at + len(token)
-        elif token in _LOOSER:
-            leave(at, _ENDED_BY.get(token, (scopes[-1].opening,)))
-            close(at)
-            scopes[-1].begin = at + len(token)
-    leave(len(text), ())
-    close(len(text))
-    return found
+def parts(condition: Expression) -> list[Expression]:
+    r"""Return the operands of all conjunctions inside a condition, such as `a` and `b` in `x => (a /\ b)`."""
+    return list(dict.fromkeys(part for each in condition.walk() if each.operator == ex.AND for part in each.operands))
 
 
-@dataclass(slots=True)
-class _Scope:
-    """An open bracket, quantifier, IF or LET, with the start of its current operand and the spans of earlier ones."""
-
-    opening: str
-    begin: int
-    operands: list[tuple[int, int]] = field(default_factory=list)
-
-
-def _stripped(text: str, begin: int, end: int) -> tuple[int, int]:
-    inner = text[begin:end]
-    return begin + len(inner) - len(inner.lstrip()), end - len(inner) + len(inner.rstrip())
+def _lines(conjunct: Expression) -> range:
+    assert conjunct.span is not None
+    return range(conjunct.span.line - 1, conjunct.span.last_line)
 
 
 def _replace(lines: list[str], place: range, new: str) -> None:

@@ -3,36 +3,49 @@
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
+from checker.tla import expression as ex
 from checker.tla import pluscal, sany, temporal, tla_source, tlc_config
-from checker.tla.libraries import dependencies, module_texts, without_comments
+from checker.tla.expression import Expression, Kind
+from checker.tla.libraries import dependencies, module_texts
 from checker.tla.literals import NULL
-from checker.tla.tla_formula import AND, OR, Exists, Junction, one_line, outermost
-from checker.tla.tla_source import Source
+from checker.tla.printer import Printer
+from checker.tla.tla_source import Source, one_line
 
 _ASSIGNED: Final = re.compile(r"(\w+)\s*(=|<-)\s*(?:\[\s*(\w+)\s*\])?")
 _STRING: Final = re.compile(r'"(?:[^"\\\n]|\\.)*"')
 _STRING_OR_WORD: Final = re.compile(r'"[^"]*"|\w+')
 _NOTHING: Final = re.compile(r"(?i:nil|none|null|nobody|nothing)|No[A-Z]\w*")
-_OUTSIDER: Final = re.compile(r"\s*CHOOSE\s+(\w+)\s*:\s*(?:\1\s*\\notin|~\s*\(\s*\1\s*\\in)\b")
 _TRANSLATED: Final = "{}.tla here is a copy with the translation of its PlusCal; renew it if the algorithm changes"
-_ARITHMETIC: Final = r"(?:\.\.|[<>]=|=<|(?<![-<>=:])[<>](?![<>])|[+*%]|-(?!>)|\\[lg]eq|\\div)"
+_ARITHMETIC: Final = ("..", "<", ">", "\\leq", "\\geq", "+", "-", "-.", "*", "%", "\\div")
+_SET_OPERAND: Final = {
+    **dict.fromkeys(("\\in", "\\notin", "\\subseteq"), 1),
+    **dict.fromkeys(("SUBSET", "Cardinality", "Seq", "$SetOfFcns", "\\union"), 0),
+}
+"""The index of an operand that must be a set, by operator."""
 
 
 @dataclass(frozen=True, slots=True)
 class Action:
     """A disjunct of a spec's next-state relation.
 
-    `bounds` has a (name, set) pair for each name that an existential quantifier binds around `formula`.
+    `sets` has a (bound name, set) pair for each name that an existential quantifier binds around `formula`. `printer`
+    has those names in scope.
     """
 
     name: str
-    bounds: tuple[tuple[str, str], ...]
-    formula: str
+    sets: tuple[tuple[str, Expression], ...]
+    formula: Expression
+    printer: Printer = field(compare=False)
+
+    @property
+    def bounds(self) -> list[tuple[str, str]]:
+        """The TLA+ text of each pair in `sets`."""
+        return [(self.printer.scope[name], self.printer.text(members)) for name, members in self.sets]
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +65,7 @@ class Outline:
     source: Source
     specification: str
     init: Sequence[str]
-    next: str
+    next: Expression
     actions: Sequence[Action]
     constants: Mapping[str, str]
     guessed: Sequence[str]
@@ -86,8 +99,7 @@ def read(
     }
     source = tla_source.parse(parser, module_texts(folders) | translations, module.stem)
     settings = _config(config or module.with_suffix(".cfg"), required=config is not None)
-    specification = _specification(module, source, settings)
-    whole = temporal.specification(source, specification)
+    specification, whole = _specification(module, source, settings)
     assert whole.next is not None
     assigned, replaced = _constants(settings)
     assigned = {
@@ -97,14 +109,11 @@ def read(
     given = {name: value for name, value in given.items() if name != value}
     guessed = {name: _guess(name, source) for name in source.constants if name not in {**assigned, **replaced, **given}}
     # An action that the configuration replaces must be called, not copied.
-    opaque = replace(source, definitions={n: d for n, d in source.definitions.items() if n not in {*replaced, *given}})
-    actions = list(_numbered(_actions(opaque, Action("Next", (), whole.next), frozenset())))
+    opaque = source.without({*replaced, *given})
+    actions = list(_numbered(_actions(opaque, Action("Next", (), whole.next, source.printer), is_whole=True)))
     single = {name: name for name, value in guessed.items() if value == name}
-    code = "\n".join([*map(without_comments, source.texts.values()), *guessed.values()])
-    strings = {
-        *(each[1:-1] for each in _STRING.findall(code + settings)),
-        *re.findall(r"[\[,]\s*(\w+)\s*(?:\|->|:)", code),
-    }
+    strings = {each.name for each in source.walk() if each.kind in (Kind.STRING, Kind.FIELD)}
+    strings.update(each[1:-1] for each in _STRING.findall("\n".join([*guessed.values(), settings])))
     strings.update(action.name for action in actions)
     loggable, model_values = _loggable(assigned | single, strings)
     return Outline(
@@ -113,7 +122,7 @@ def read(
         translations=translations,
         source=source,
         specification=specification,
-        init=whole.init,
+        init=list(map(source.printer.text, whole.init)),
         next=whole.next,
         actions=actions,
         constants=guessed | loggable | replaced | dict(given),
@@ -121,27 +130,27 @@ def read(
         invariants=tlc_config.names(settings, "INVARIANT"),
         properties=tlc_config.names(settings, "PROPERTY"),
         model_values=list(model_values.values()),
-        notes=[*_notes(settings, whole, model_values), *(_TRANSLATED.format(name) for name in translations)],
+        notes=[*_notes(source, settings, whole, model_values), *(_TRANSLATED.format(name) for name in translations)],
     )
 
 
-def arguments(source: Source, formula: str) -> Iterator[tuple[str, str]]:
-    """Yield (parameter name, argument text) for the actions that a TLA+ formula, or any of its conjuncts, calls.
+def arguments(source: Source, formula: Expression) -> Iterator[tuple[str, Expression]]:
+    """Yield (parameter name, argument) for the actions that a TLA+ formula, or any of its conjuncts, calls.
 
-    Only arguments that are values are included. Operators, actions and bulleted lists are skipped.
+    Only arguments that are values are included. Operators and actions are skipped.
     """
-    if isinstance(junction := outermost(formula), Junction) and junction.operator == AND:
-        for conjunct in junction.parts:
+    if formula.operator == ex.AND:
+        for conjunct in formula.operands:
             yield from arguments(source, conjunct)
-    elif (called := tla_source.call(formula)) and source.is_action(called[0]) and called[0] in source.definitions:
-        names, given = source.definitions[called[0]].parameters, called[1]
-        for name, argument in zip(names, given, strict=True) if len(names) == len(given) else ():
-            has_bullets = re.search(r"\n\s*(/\\|\\/)", argument)
-            if name.isidentifier() and not has_bullets and not source.is_action(argument):
-                yield name, one_line(argument)
+    elif (called := source.definitions.get(formula.operator)) and called.body.is_action:
+        for name, argument in zip(called.parameters, formula.operands, strict=True):
+            if argument.operator != ex.LAMBDA and not argument.is_action:
+                yield ex.spelling(name), argument
 
 
-def _notes(config: str, whole: temporal.Specification, model_values: Mapping[str, str]) -> Iterator[str]:
+def _notes(
+    source: Source, config: str, whole: temporal.Specification, model_values: Mapping[str, str]
+) -> Iterator[str]:
     for keyword, remedy in (("CONSTRAINT", "spec.invariants"), ("ACTION_CONSTRAINT", "spec.properties, as [][A]_vars")):
         for name in tlc_config.names(config, keyword):
             yield f"{keyword} {name} is left out, as it only bounds a model; to demand it of traces, add it to {remedy}"
@@ -149,7 +158,7 @@ def _notes(config: str, whole: temporal.Specification, model_values: Mapping[str
         if logged != name:
             yield f'log the model value {name} as "{logged}": "{name}" is also a string, a field or an action'
     for part in whole.other:
-        yield f"the first run follows only Init and Next, and may violate {one_line(part.text)}"
+        yield f"the first run follows only Init and Next, and may violate {part.text(source)}"
 
 
 def _config(config: Path, *, required: bool) -> str:
@@ -160,11 +169,11 @@ def _config(config: Path, *, required: bool) -> str:
     return ""
 
 
-def _specification(module: Path, source: Source, config: str) -> str:
-    """Return the temporal formula for the manifest's `spec.specification`. Raises CannotCheck if there is none."""
+def _specification(module: Path, source: Source, config: str) -> tuple[str, temporal.Specification]:
+    """Return the formula for `spec.specification`, and its parts. Raises CannotCheck if there is none."""
     named, init, step = ("".join(tlc_config.names(config, keyword)) for keyword in ("SPECIFICATION", "INIT", "NEXT"))
-    if not step and temporal.split(source, named or "Spec"):
-        return named or "Spec"
+    if not step and (whole := temporal.split(source, source.named(named or "Spec"))):
+        return named or "Spec", whole
     remedy = "name INIT and NEXT in a file for --config"
     if named:
         raise CannotCheck(f"{module}: {named} is not of the form Init /\\ [][Next]_vars; {remedy}")
@@ -174,7 +183,7 @@ def _specification(module: Path, source: Source, config: str) -> str:
     for name in (init, step):
         if name not in source.levels:
             raise CannotCheck(f"{module}: has no definition of {name}; {remedy}")
-    return f"{init} /\\ [][{step}]_TraceVariables"
+    return f"{init} /\\ [][{step}]_TraceVariables", temporal.Specification([source.named(init)], source.named(step), ())
 
 
 def _constants(config: str) -> tuple[dict[str, str], dict[str, str]]:
@@ -194,10 +203,18 @@ def _outsiders(source: Source) -> dict[str, str]:
     """
     found = {}
     for name, definition in source.definitions.items():
-        if not definition.parameters and _OUTSIDER.match(definition.body):
+        if name in source.levels and not definition.parameters and _is_outsider(definition.body):
             instance, _, own = name.rpartition("!")
             found[f"{definition.module}!{own}" if instance else own] = own
     return found
+
+
+def _is_outsider(value: Expression) -> bool:
+    if value.operator != ex.CHOOSE or value.bounds[0].members is not None:
+        return False
+    [test] = value.operands
+    test, operator = (test.operands[0], "\\in") if test.operator == ex.NOT else (test, "\\notin")
+    return test.operator == operator and test.operands[0].name in value.binds
 
 
 def _loggable(values: Mapping[str, str], strings: Collection[str]) -> tuple[dict[str, str], dict[str, str]]:
@@ -216,7 +233,8 @@ def _loggable(values: Mapping[str, str], strings: Collection[str]) -> tuple[dict
             text = f"mv_{text}"
         logged[name] = text
     literals = {name: f'"{logged[name]}"' if name in logged else NULL for name in names}
-    return {name: tla_source.renamed(value, literals) for name, value in values.items()}, logged
+    new = {name: _STRING_OR_WORD.sub(lambda word: literals.get(word[0], word[0]), old) for name, old in values.items()}
+    return new, logged
 
 
 def _guess(name: str, source: Source) -> str:
@@ -226,40 +244,47 @@ def _guess(name: str, source: Source) -> str:
     """
     if (whole := re.sub(r"^Init(ial)?", "", name)) != name and whole in source.constants:
         return whole
-    text = "\n".join(definition.body for definition in source.definitions.values())
-    if re.search(rf"{_ARITHMETIC}\s*{name}\b|\b{name}\s*{_ARITHMETIC}", text):
+    every = list(source.walk())
+    if any(operand.operator == name for each in every if each.operator in _ARITHMETIC for operand in each.operands):
         return "3"
-    if re.search(
-        rf"(\\in|\\notin|\\subseteq|SUBSET|Cardinality\(|Seq\()\s*{name}\b|\b{name}\s*(->|\\cup|\\union)", text
-    ):
+    sets = [bound.members for each in every for bound in each.bounds if bound.members]
+    sets += (
+        operand for each in every for at, operand in enumerate(each.operands) if _SET_OPERAND.get(each.operator) == at
+    )
+    if any(each.operator == name for each in sets):
         return "{" + ", ".join(f'"{name[0].lower()}{number}"' for number in (1, 2, 3)) + "}"
     return name
 
 
-def _actions(source: Source, action: Action, inside: frozenset[str]) -> Iterator[Action]:
+def _actions(source: Source, action: Action, *, is_whole: bool = False) -> Iterator[Action]:
     """Yield the actions of a formula, by splitting it at disjunctions and existential quantifiers.
 
-    Definitions without parameters are expanded as long as they only list other actions. `inside` names the definitions
-    that are already being expanded.
+    Definitions without parameters are expanded as long as they only list other actions. If `is_whole` is true, no
+    definition has been expanded yet, and the first is expanded in any case.
     """
-    match outermost(action.formula):
-        case Junction(operator, parts) if operator == OR or len(parts) == 1:
-            for part in parts:
-                yield from _actions(source, replace(action, formula=part), inside)
-        case Exists(bounds, body):
-            yield from _actions(source, Action(action.name, action.bounds + bounds, body), inside)
-        case _:
-            named = source.definitions.get(action.formula.strip().removesuffix("(self)"))
-            if named is not None and named.parameters and (named.parameters != ("self",) or named.is_action):
-                named = None  # of those with parameters, only a process of PlusCal is followed, to its labels
-            if named is not None and named.name not in inside and not (inside and named.is_action):
-                yield from _actions(
-                    source, Action(named.name.replace("!", "_"), action.bounds, named.body), inside | {named.name}
-                )
-            else:
-                words = (word for _, word in tla_source.tokens(action.formula))
-                called = (word for word in words if word in source.definitions and source.is_action(word))
-                yield replace(action, name=next(called, action.name))
+    formula = action.formula
+    if formula.operator == ex.OR or (formula.operator == ex.AND and len(formula.operands) == 1):
+        for part in formula.operands:
+            yield from _actions(source, replace(action, formula=part), is_whole=is_whole)
+    elif formula.is_bounded_exists and not any(each.is_tuple for each in formula.bounds):
+        sets = (*action.sets, *((each.names[0], each.members) for each in formula.bounds if each.members))
+        inner = Action(action.name, sets, formula.operands[0], action.printer.binding(formula.binds))
+        yield from _actions(source, inner, is_whole=is_whole)
+    elif _is_group(source, formula, is_whole=is_whole) and (body := source.expanded(formula)):
+        yield from _actions(source, replace(action, name=formula.name.replace("!", "_"), formula=body))
+    else:
+        called = filter(None, (source.definitions.get(each.operator) for each in formula.walk()))
+        names = (ex.spelling(each.name) for each in called if each.body.is_action)
+        yield replace(action, name=next(filter(str.isidentifier, names), action.name))
+
+
+def _is_group(source: Source, call: Expression, *, is_whole: bool) -> bool:
+    named = source.definitions.get(call.operator)
+    if named is None or "(" in named.name:
+        return False
+    if named.parameters:  # only a process of PlusCal is followed, to its labels
+        return list(map(ex.spelling, named.parameters)) == ["self"] and not named.body.has_prime
+    return is_whole or not named.body.has_prime
 
 
 def _numbered(actions: Iterator[Action]) -> Iterator[Action]:

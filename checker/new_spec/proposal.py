@@ -15,7 +15,7 @@ from checker.errors import CannotCheck
 from checker.new_spec.outline import Action, Outline, arguments
 from checker.new_spec.skeleton import field_name, mapping_files
 from checker.new_spec.walk import Taken
-from checker.replay.driver import hanging
+from checker.tla import expression as ex
 from checker.tla.literals import INTEGER_MAX, literal
 from checker.trace.logs import read_records
 
@@ -96,11 +96,11 @@ class Proposal:
     def _find_kinds(self) -> Iterator[_Kind]:
         """Yield the kinds of events in the order of their first records, and then the actions that have no record."""
         outline = self.outline
-        formula = f"\\/ {hanging(outline.next, 3)}\n\\/ UNCHANGED <<{', '.join(outline.source.variables)}>>"
+        formula = ex.any_of([outline.next, ex.built_in(ex.UNCHANGED, outline.source.all_variables)])
         actions = {_plain(action.name): action for action in outline.actions}
         records: dict[Action, list[_Record]] = {}
         for record in self._records:
-            action = actions.get(_plain(self._name(record)), Action(ANY_STEP, (), formula))
+            action = actions.get(_plain(self._name(record)), Action(ANY_STEP, (), formula, outline.source.printer))
             records.setdefault(action, []).append(record)
         for action in dict.fromkeys([*records, *outline.actions]):
             own = records.get(action, [])
@@ -109,10 +109,10 @@ class Proposal:
     def _parameters(self, action: Action, records: Sequence[_Record]) -> Iterator[tuple[str, str]]:
         """Yield (name, path) for each parameter that is logged by name, in a list of arguments, or as the node."""
         paths = _common_paths(records)
-        called = list(arguments(self.outline.source, action.formula))
+        called = [(name, action.printer.text(each)) for name, each in arguments(self.outline.source, action.formula)]
         listed = _find(_ARGUMENTS_KEYS, paths)
-        firsts = Counter(each.bounds[0][1].strip() for each in self.outline.actions if each.bounds)
-        actor = next((name for name, members in action.bounds if members.strip() in dict(firsts.most_common(1))), None)
+        firsts = Counter(each.bounds[0][1] for each in self.outline.actions if each.bounds)
+        actor = next((name for name, members in action.bounds if members in dict(firsts.most_common(1))), None)
         for name, _ in action.bounds:
             named = _find([name, *(parameter for parameter, argument in called if argument == name)], paths)
             placed = (f"{listed}.{at}" for at, (_, argument) in enumerate(called) if argument == name)
@@ -127,7 +127,7 @@ class Proposal:
                 literal(value)
                 for kind in self._kinds
                 for name, members in kind.action.bounds
-                if members.strip() == constant
+                if members == constant
                 for value in _values(kind.records, kind.paths.get(name))
                 if isinstance(value, str) or (isinstance(value, int) and abs(value) <= INTEGER_MAX)
             }

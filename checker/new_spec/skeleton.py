@@ -9,6 +9,7 @@ import os
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,8 +19,10 @@ from checker.errors import CannotCheck
 from checker.new_spec.outline import Action, Outline, arguments
 from checker.new_spec.walk import Taken
 from checker.replay.driver import conjunction, hanging
+from checker.tla import expression as ex
+from checker.tla.expression import Kind
 from checker.tla.literals import as_json
-from checker.tla.tla_source import renamed
+from checker.tla.printer import Printer
 from checker.tla.tla_value import parse
 from checker.trace.load import COMMON_FIELDS
 from checker.trace.logs import ONLY_NODE
@@ -70,7 +73,7 @@ class Skeleton:
 
         The first that ranges over the nodes becomes `node`.
         """
-        node = next((name for name, members in action.bounds if members.strip() == self._node_set), None)
+        node = next((name for name, members in action.bounds if members == self._node_set), None)
         return {name: "node" if name == node else field_name(name) for name, _ in action.bounds}
 
     def _arguments(self, action: Action) -> dict[str, str]:
@@ -79,14 +82,14 @@ class Skeleton:
         Arguments that Next chooses from a set are left out, because they already have fields.
         """
         source, fields = self._outline.source, self._fields(action)
-        names = {"e": "traceBound"} | {name: f"e.{field}" for name, field in fields.items()}
+        printer = _with_fields(action, fields, "e")
         found: dict[str, str] = {}
         for parameter, argument in arguments(source, action.formula):
             field = field_name(parameter)
             while field in (*fields.values(), *map(field_name, source.variables), *found):
                 field = f"arg_{field}"
-            if argument not in fields:
-                found[field] = renamed(argument, names)
+            if action.printer.text(argument) not in fields:
+                found[field] = printer.text(argument)
         return found
 
     def _node(self, step: Taken) -> str:
@@ -128,10 +131,10 @@ class Skeleton:
         if not logged:
             raise CannotCheck(f"the steps of {self._outline.module} set no value that a canary could corrupt")
         parameters = {
-            action.name: self._fields(action)[name]
+            action.name: self._fields(action)[action.printer.scope[name]]
             for action in self._outline.actions
-            for name, members in reversed(action.bounds)
-            if not re.search(r"\b(BOOLEAN|TRUE)\b", members)
+            for name, members in reversed(action.sets)
+            if members.names(Kind.BUILT_IN).isdisjoint(("BOOLEAN", "TRUE"))
         }
         canaries: list[tuple[str, str]] = []
         for _, _, action, field in sorted(logged):
@@ -168,14 +171,21 @@ def mapping_files(
 
 
 def _replay(action: Action, fields: Mapping[str, str]) -> str:
-    formulas = [action.formula]
-    for name, members in reversed(action.bounds):
-        bound = f"{name} \\in {hanging(members, len(name) + 5)}"
-        if name in fields:
+    printer, formula = _with_fields(action, fields, _event_name(action)), action.formula
+    formulas = list(map(printer.text, formula.operands if formula.operator == ex.AND else [formula]))
+    for name, members in reversed(action.sets):
+        bound = f"{printer.scope[name]} \\in {printer.operand(members)}"
+        if action.printer.scope[name] in fields:
             formulas.insert(0, bound)
         else:
-            formulas = [f"\\E {hanging(bound, 3)} :\n    {hanging(conjunction(formulas), 4)}"]
-    return renamed(conjunction(formulas), {name: f"{_event_name(action)}.{each}" for name, each in fields.items()})
+            formulas = [f"\\E {bound} :\n    {hanging(conjunction(formulas), 4)}"]
+    return conjunction(formulas)
+
+
+def _with_fields(action: Action, fields: Mapping[str, str], event: str) -> Printer:
+    """Return a printer that writes the logged parameters of an action as fields of the record named `event`."""
+    scope = {name: f"{event}.{fields[own]}" if own in fields else own for name, own in action.printer.scope.items()}
+    return replace(action.printer, scope={**scope, event: event})
 
 
 def _nodes(outline: Outline) -> tuple[str | None, list[str]]:
@@ -184,7 +194,7 @@ def _nodes(outline: Outline) -> tuple[str | None, list[str]]:
     The guess is the set of strings over which the first parameters of most actions range. If there is no such set, the
     name is None and the only member is ONLY_NODE.
     """
-    for name, _ in Counter(action.bounds[0][1].strip() for action in outline.actions if action.bounds).most_common():
+    for name, _ in Counter(action.bounds[0][1] for action in outline.actions if action.bounds).most_common():
         match as_json(parse(outline.constants.get(name, ""))):
             case {"#set": list(nodes)} if nodes and all(
                 isinstance(n, str) and re.fullmatch(r"[\w-]+", n) for n in nodes
@@ -195,7 +205,7 @@ def _nodes(outline: Outline) -> tuple[str | None, list[str]]:
 
 def _event_name(action: Action) -> str:
     """Return a name for the event parameter that the action does not use, because TLA+ forbids shadowing."""
-    return "traceEvent" if "e" in dict(action.bounds) or re.search(r"\be\b", action.formula) else "e"
+    return "traceEvent" if "e" in dict(action.bounds) or "e" in action.printer.visible else "e"
 
 
 def field_name(name: str) -> str:

@@ -109,6 +109,7 @@ def _run(tool: tlc.Tool, outline: Outline, walks: tlc.Walks | None, guards: Sequ
 
 
 def _step(number: int, action: Action) -> str:
-    bounds = "".join(f"\\E {name} \\in (\n{members}\n) : " for name, members in action.bounds)
+    bounds = "".join(f"\\E {name} \\in ({members}) : " for name, members in action.bounds)
     arguments = ", ".join(dict(action.bounds))
-    return f"({bounds}(\n{action.formula}\n) /\\ traceLast' = <<traceLast[1] + 1, {number}, <<{arguments}>> >>)"
+    formula = action.printer.operand(action.formula)
+    return f"\n({bounds}{formula} /\\ traceLast' = <<traceLast[1] + 1, {number}, <<{arguments}>> >>)"

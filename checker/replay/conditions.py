@@ -5,7 +5,7 @@ never evaluated `b`. TLC counts how often it evaluates each expression, and this
 conjuncts.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -13,16 +13,14 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.replay.driver import source_of
 from checker.replay.replay import Replay
+from checker.tla import expression as ex
 from checker.tla import tla_source, tlc
+from checker.tla.expression import Definition, Expression, Kind
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
 
-BEFORE: Final = ("=>", "\\/", "THEN", "ELSE")
-"""The TLA+ tokens that precede an expression which TLC evaluates only under some condition."""
-_NO_PLACE: Final = ("(", "/\\", "\\/")
-"""Tokens that may begin an expression, but that TLC skips when it reports where the expression begins."""
-_OPENING: Final = ("(", "[", "{", "<<")
-_CLOSING: Final = (")", "]", "}", ">>", "ELSE")
+_CONDITIONAL: Final = ("=>", ex.OR, ex.IF)
+"""The operators of which TLC evaluates all operands but the first only under some condition."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,39 +43,29 @@ def parts(manifest: Manifest) -> list[ConditionPart]:
     conjuncts.
     """
     source = source_of(manifest)
-    found: list[ConditionPart] = []
-    for operator in operators(manifest, source):
-        lines = source.texts[operator.module].split("\n")
-        for conjunct, own in zip(operator.conjuncts, operator.lines, strict=True):
-            if not tla_source.has_prime(conjunct):
-                found += _parts(operator, conjunct, own.start, [lines[number] for number in own])
-    return found
+    found = (
+        ConditionPart(operator.name, source.text(conjunct), source.text(part), _place(part))
+        for operator in operators(manifest, source)
+        for conjunct in operator.conjuncts
+        if not conjunct.has_prime
+        for part in sorted(_conditional(conjunct), key=_place)
+    )
+    return list(dict.fromkeys(found))
 
 
-def _parts(operator: tla_source.Definition, conjunct: str, first: int, lines: Sequence[str]) -> Iterator[ConditionPart]:
-    text = "\n".join(lines)
-    tokens = list(tla_source.tokens(text))
-    for number, (_, token) in enumerate(tokens):
-        if token not in BEFORE or number == 0:
-            continue
-        begins = next((each for each in tokens[number + 1 :] if each[1] not in _NO_PLACE), None)
-        if begins is None or begins[1] in ("TRUE", "FALSE") or begins[1].isdigit():
-            continue
-        line, column = text.count("\n", 0, begins[0]), begins[0] - text.rfind("\n", 0, begins[0])
-        part = text[tokens[number + 1][0] : _end(tokens[number + 1 :], len(text))]
-        yield ConditionPart(
-            operator.name, conjunct, " ".join(part.split()), (operator.module, first + line + 1, column)
-        )
+def _conditional(conjunct: Expression) -> Iterator[Expression]:
+    for each in conjunct.walk():
+        for part in each.operands[1:] if each.operator in _CONDITIONAL else ():
+            if part.kind != Kind.NUMBER and part.operator not in ("TRUE", "FALSE"):
+                yield part
 
 
-def _end(tokens: Sequence[tuple[int, str]], end: int) -> int:
-    """Return the offset of the first unmatched closing bracket or ELSE among `tokens`, or `end` if there is none."""
-    depth = 0
-    for at, token in tokens:
-        depth += (token in _OPENING) - (token in _CLOSING)
-        if depth < 0:
-            return at
-    return end
+def _place(part: Expression) -> tlc.Place:
+    """Return where TLC counts the evaluation of an expression, which for a junction is at its first operand."""
+    while part.operator in (ex.AND, ex.OR):
+        part = part.operands[0]
+    assert part.span is not None
+    return part.span.module, part.span.line, part.span.column
 
 
 def evaluated(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> frozenset[tlc.Place]:
@@ -98,7 +86,7 @@ def evaluated(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float
     return outcome.evaluated
 
 
-def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.Definition]:
+def operators(manifest: Manifest, source: tla_source.Source) -> list[Definition]:
     """Return the TLA+ operators that replay a manifest's events, and the actions that they call, without duplicates.
 
     Raises CannotCheck if the manifest has no hand-written trace module, or if one of the operators is not a flat list
@@ -106,11 +94,11 @@ def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.
     """
     if manifest.spec is not None:
         raise CannotCheck(f"{manifest.path}: has [spec], but this command needs a trace_module written by hand")
-    found: dict[str, tla_source.Definition] = {}
+    found: dict[str, Definition] = {}
     waiting = [kind.replay for kind in manifest.kinds.values()]
     for name in waiting:
         operator = source.definitions.get(name)
-        if operator is None or not operator.conjuncts:
+        if operator is None or not _is_flat_list(operator, source):
             raise CannotCheck(
                 f"{manifest.modules / manifest.trace_module}.tla: {name} is not a flat list of conjuncts, so its "
                 "conditions cannot be weakened one by one"
@@ -123,8 +111,12 @@ def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.
     return list(found.values())
 
 
-def applied_action(conjunct: str, source: tla_source.Source) -> tla_source.Definition | None:
+def applied_action(conjunct: Expression, source: tla_source.Source) -> Definition | None:
     """Return the action's definition if a conjunct is a single call of an action, and otherwise None."""
-    called = tla_source.call(conjunct)
-    operator = source.definitions.get(called[0]) if called else None
-    return operator if operator is not None and operator.is_action else None
+    operator = source.definitions.get(conjunct.operator) if conjunct.operands else None
+    return operator if operator is not None and operator.body.has_prime else None
+
+
+def _is_flat_list(operator: Definition, source: tla_source.Source) -> bool:
+    """Return whether a definition is a conjunction that is laid out with bullets, so that it can be edited by lines."""
+    return bool(operator.conjuncts) and "!" not in operator.name and source.text(operator.body).startswith("/\\")

@@ -9,6 +9,7 @@ the steps.
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from textwrap import dedent
 from typing import Final
 
@@ -16,11 +17,12 @@ from checker.errors import CannotCheck
 from checker.replay import obligations
 from checker.replay.trace_data import declarations
 from checker.scope import SpecScope
+from checker.tla import expression as ex
 from checker.tla import sany, tla_source, tlc, tlc_config
+from checker.tla.expression import Definition, Expression
 from checker.tla.libraries import module_texts
 from checker.tla.literals import ABSENT, model_constants, with_model_values
-from checker.tla.tla_formula import one_line
-from checker.tla.tla_source import Source
+from checker.tla.tla_source import Source, one_line
 from checker.trace.manifest import GENERATED_MODULE, EventKind, Manifest
 from checker.trace.mapping import Spec, Step, listed
 
@@ -33,8 +35,10 @@ CURSOR_VARIABLES: Final = frozenset(("trace", "cursor", STEP))
 IN_NEXT: Final = "TraceIsStepOfNext"
 """The name of the generated TLA+ operator that checks a replayed step against the spec's `[Next]_vars`.
 
-The operator is evaluated as a Boolean, so TLC stops at the first disjunct that allows the step.
+The operator is evaluated as a Boolean, so TLC stops at the first disjunct that allows the step. If
+`spec.check_next` is false, it has only the side conditions under which the events' actions imply Next.
 """
+_FORMULA: Final = "TraceFormula"
 
 _START: Final = r"""
 TraceEvent(traceAt) == TraceFields(Traces[trace][traceAt])
@@ -142,8 +146,8 @@ def driver_of(manifest: Manifest) -> Driver:
         source = _parse(manifest, texts)
         checks = obligations.of_trace_module(manifest, source, config)
         return Driver(texts[manifest.trace_module], config, source, checks)
-    source = _spec_source(manifest, spec, texts)
-    due = obligations.of_mapping(manifest, spec, source)
+    source, formulas = _spec_source(manifest, spec, texts)
+    due = obligations.of_mapping(manifest, spec, source, formulas)
     definitions, assignments = constants(spec.constants, source.levels)
     mapped = [
         dedent(spec.definitions),
@@ -152,13 +156,11 @@ def driver_of(manifest: Manifest) -> Driver:
         _dispatch(manifest.kinds.values()),
         _first_state(manifest.kinds.values(), due.init),
     ]
-    subscript = due.subscript or "TraceVariables"
-    in_next = f"IF UNCHANGED {subscript} THEN TRUE ELSE\n    {hanging(due.next, 4)}" if due.next else "TRUE"
     nameless = ", ".join(f"K_{name}" for name, kind in manifest.kinds.items() if "" in kind.selector.names)
     lines = [
         _head(spec, source.variables),
         with_model_values("\n".join(mapped), spec.model_values),
-        f"{IN_NEXT} == {in_next}",
+        f"{IN_NEXT} == {_in_next(manifest, due)}",
         *(f"{name} ==\n    {hanging(conjunction(parts), 4)}" for name, parts in due.properties.items() if parts),
         _BEHAVIOUR,
         f"TraceNameless == {{{nameless}}}{_UNTIL_ACCEPTED}" if manifest.is_depth_first else "",
@@ -235,15 +237,17 @@ def _parse(manifest: Manifest, texts: dict[str, str]) -> Source:
         raise CannotCheck(f"{manifest.path}: {error}{_quote(texts.get(GENERATED_MODULE, ''), str(error))}") from error
 
 
-def _spec_source(manifest: Manifest, spec: Spec, texts: dict[str, str]) -> Source:
-    """Parse the spec together with the manifest's `spec.definitions`. Raises CannotCheck if the two do not fit."""
+def _spec_source(manifest: Manifest, spec: Spec, texts: dict[str, str]) -> tuple[Source, obligations.Formulas]:
+    """Parse the spec together with the manifest's definitions and formulas. Raises CannotCheck if they do not fit."""
     if spec.module not in texts:
         searched = ", ".join(map(str, manifest.search_path))
         raise CannotCheck(
             f"{manifest.path}: there is no {spec.module}.tla in {searched}; name its folder with --library or libraries"
         )
-    source = _parse(manifest, texts | {GENERATED_MODULE: f"{_head(spec, ())}\n{dedent(spec.definitions)}\n===="})
-    source = replace(source, variables=tuple(name for name in source.variables if name not in CURSOR_VARIABLES))
+    kinds = {} if spec.check_next else manifest.kinds
+    steps = {name: [conjunction(listed(each.action)) for each in kind.transition.steps] for name, kind in kinds.items()}
+    whole = [] if spec.specification.isidentifier() else [spec.specification]
+    source, trees = _parse_formulas(manifest, spec, texts, chain(whole, listed(spec.init), *steps.values()))
     if missing := [name for name in source.constants if name not in spec.constants]:
         raise CannotCheck(f"{manifest.path}: spec.constants has no value for {', '.join(missing)}")
     for kind in manifest.kinds.values():
@@ -252,7 +256,39 @@ def _spec_source(manifest: Manifest, spec: Spec, texts: dict[str, str]) -> Sourc
                 f"{manifest.path}: event.{kind.name}.snapshot must give exactly the variables of {spec.module}: "
                 + ", ".join(source.variables)
             )
-    return source
+    return source, obligations.Formulas(
+        specification=trees[spec.specification] if whole else source.named(spec.specification),
+        init=[trees[each] for each in listed(spec.init)],
+        steps={name: [trees[each] for each in own] for name, own in steps.items()},
+    )
+
+
+def _parse_formulas(
+    manifest: Manifest, spec: Spec, texts: dict[str, str], formulas: Iterable[str]
+) -> tuple[Source, dict[str, Expression]]:
+    """Return the spec without the cursor's variables, and the tree of each formula by its text. SANY runs once."""
+    names = {text: f"{_FORMULA}{number}" for number, text in enumerate(formulas)}
+    own = [dedent(spec.definitions), *(f"{name}(e) ==\n    {hanging(text, 4)}" for text, name in names.items())]
+    # The spec's variables are not known yet, so TraceVariables gets its real body afterwards.
+    module = "\n".join([_head(spec, [STEP]), with_model_values("\n".join(own), spec.model_values), "===="])
+    source = _parse(manifest, texts | {GENERATED_MODULE: module})
+    source = replace(source, variables=tuple(name for name in source.variables if name not in CURSOR_VARIABLES))
+    variables = Definition("TraceVariables", (), (), source.all_variables, GENERATED_MODULE)
+    parsed, event = {text: source.definitions[name] for text, name in names.items()}, ex.bound_name(obligations.EVENT)
+    trees = {text: ex.substituted(each.body, {each.parameters[0]: event}) for text, each in parsed.items()}
+    return replace(source, definitions={**source.definitions, variables.name: variables}), trees
+
+
+def _in_next(manifest: Manifest, due: obligations.Obligations) -> str:
+    """Return the body of `IN_NEXT`."""
+    if due.next:
+        return f"IF UNCHANGED {due.subscript or 'TraceVariables'} THEN TRUE ELSE\n    {due.next}"
+    cases = ""
+    for (kind, number), condition in due.conditions.items():
+        taken = number % len(manifest.kinds[kind].transition.steps)  # the last step resets the counter
+        cases += f"\n    IF traceKind = K_{kind} /\\ {STEP}'[1] = {taken} THEN\n        {condition}\n    ELSE"
+    event = "\\E e \\in {TraceEvent(cursor)}, traceKind \\in {Kind(Traces[trace][cursor])}"
+    return f"cursor > TraceInitial[trace] => {event} :{cases} TRUE" if cases else "TRUE"
 
 
 def _quote(module: str, error: str) -> str:
@@ -262,7 +298,8 @@ def _quote(module: str, error: str) -> str:
     lines = module.splitlines()
     if not named or int(named[-1]) > len(lines):
         return ""
-    if any(IN_NEXT in line for number, line in enumerate(lines, 1) if str(number) in named[-3:]):
+    evaluates_next = f"{IN_NEXT} == IF UNCHANGED" in module
+    if evaluates_next and any(IN_NEXT in line for number, line in enumerate(lines, 1) if str(number) in named[-3:]):
         return "\nThe error is in the spec's Next. Bound its sets in spec.constants, or set spec.check_next = false."
     return f"\n{GENERATED_MODULE} is made from the manifest; line {named[-1]} is: {lines[int(named[-1]) - 1].strip()}"
 

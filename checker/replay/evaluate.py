@@ -1,6 +1,6 @@
 """Evaluates the conditions of the action that should have allowed a refused event, in the state before that event.
 
-The trace is replayed again up to that state. There TLC evaluates each conjunct by name, both sides of each comparison,
+The trace is replayed again up to that state. There TLC evaluates each conjunct, both sides of each comparison,
 the variables, and what else the node could have done according to the manifest. The text of the conjuncts is read from
 the modules (checker/tla/tla_source.py). Numbers are shown as the trace values that they stand for.
 
@@ -13,12 +13,15 @@ This covers flat lists of guards, and shows all that are false. For any other ac
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from checker.replay.driver import CURSOR_VARIABLES
 from checker.replay.replay import Replay
+from checker.tla import expression as ex
 from checker.tla import tla_source as source
+from checker.tla.expression import Bound, Definition, Expression, Kind
+from checker.tla.printer import call_text
 from checker.tla.tla_value import Function, Set, Shape, Value, differences, parse, parse_shape, show
 from checker.trace.load import Event, spelled
 from checker.trace.pack import PackedTrace, Packer
@@ -36,7 +39,7 @@ AND: Final = " /\\ "
 FIRST_FALSE: Final = "FirstFalse"
 _PRINTED = re.compile(r'^<<\s*"([^"]+)"\s*,\s*(.*?)\s*>>$', re.DOTALL)
 _PRINTED_OF = re.compile(r'^<<\s*(\d+)\s*,\s*"([^"]+)"\s*,\s*(.*?)\s*>>$', re.DOTALL)
-_PATH = re.compile(r"^(\w+)((?:\[.*\]|\.\w+)*)$", re.DOTALL)
+_REFUSED: Final = "e#refused"
 
 Shapes = Mapping[str, Shape | None]
 
@@ -62,13 +65,13 @@ class Evaluated:
 
 @dataclass(frozen=True, slots=True)
 class _Condition:
-    """A conjunct of an operator for TLC to evaluate. `name` is the expression that selects it, such as `Op(x)!2`.
+    """A conjunct of an operator for TLC to evaluate. `name` is its TLA+ with the arguments substituted.
 
     For a comparison, `left` and `right` are the expressions for its sides, and the shapes say how to show their values.
     """
 
     of: str
-    text: str
+    formula: Expression
     name: str
     left: str = ""
     right: str = ""
@@ -81,9 +84,14 @@ class _Call:
     """An application of an operator of the spec, to be shown with the values of its arguments."""
 
     tag: str
-    operator: source.Definition
+    operator: Definition
     arguments: Sequence[str]
     shapes: Shapes
+
+    @property
+    def probes(self) -> dict[str, str]:
+        """The TLA+ of each argument, by the tag to print with its value."""
+        return {f"{self.tag} {number}": argument for number, argument in enumerate(self.arguments)}
 
 
 class Words:
@@ -138,8 +146,9 @@ class Explanation:
         # a parameter with the name of a shape has that shape
         self._named = {name: parse_shape(name, named) for name in named}
         self._calls: list[_Call] = []
-        replays = self._source.definitions.get(self._kind.replay)
-        self.conditions = list(self._conditions(replays, [EVENT], {})) if replays and not self._manifest.spec else []
+        self._printer = replace(modules.printer, scope={_REFUSED: EVENT})
+        replays = None if self._manifest.spec else modules.copyable(modules.named(self._kind.replay))
+        self.conditions = list(self._conditions(replays, [ex.bound_name(_REFUSED)], {})) if replays else []
 
     @property
     def packed(self) -> PackedTrace:
@@ -182,16 +191,16 @@ class Explanation:
         """Return the value of the named TLA+ variable or parameter as text, with numbers decoded to logged values."""
         return show(value, self._state.get(name) or self._named.get(name), self._words.decode)
 
-    def false_conjunct(self, text: str, sides: Sequence[Value], of: str) -> Conjunct:
-        """Return the report entry for the false formula `text`, which belongs to the operator described by `of`.
+    def false_conjunct(self, formula: Expression, sides: Sequence[Value], of: str) -> Conjunct:
+        """Return the report entry for a false formula, which belongs to the operator described by `of`.
 
         If the formula is a comparison and `sides` has its two values, the entry shows them and where they differ.
         """
-        compared, decode = source.comparison(text), self._words.decode
-        if compared is None or len(sides) != 2:
+        text, decode = self._source.text(formula), self._words.decode
+        if len(sides) != 2:
             return Conjunct(text, False, of=of)
-        left, right = self._side_shapes(compared, self._named)
-        found = differences(sides[0], compared[1], sides[1], left, decode)
+        left, right = self._side_shapes(formula, self._named)
+        found = differences(sides[0], formula.name, sides[1], left, decode)
         return Conjunct(text, False, show(sides[0], left, decode), show(sides[1], right, decode), of, found)
 
     def evaluate(self) -> Evaluated:
@@ -208,7 +217,7 @@ class Explanation:
             if condition.left:
                 probes[f"left {number}"], probes[f"right {number}"] = condition.left, condition.right
         for call in self._calls:
-            probes.update((f"{call.tag} {argument}", argument) for argument in call.arguments)
+            probes.update(call.probes)
         values = self._run(probes | self.state_probes)
         state, enabled = self.state({tag: parse(values[tag]) for tag in self.state_probes if tag in values})
         return Evaluated(
@@ -226,7 +235,7 @@ class Explanation:
             if condition.left:
                 prints += [_printed(f"left {number}", condition.left), _printed(f"right {number}", condition.right)]
             text = f"IF ~({condition.name}) THEN {AND.join(prints)}\n      ELSE {text}"
-        arguments = {f"{call.tag} {argument}": argument for call in self._calls for argument in call.arguments}
+        arguments = {tag: argument for call in self._calls for tag, argument in call.probes.items()}
         return AND.join([*(_printed(tag, argument) for tag, argument in arguments.items()), f"({text})"])
 
     def from_printed(self, values: Mapping[str, str]) -> Evaluated:
@@ -245,56 +254,51 @@ class Explanation:
     # -- what to evaluate ----------------------------------------------------------------------------------------------
 
     def _conditions(
-        self, operator: source.Definition, arguments: Sequence[str], shapes: Shapes
+        self, operator: Definition, arguments: Sequence[Expression], shapes: Shapes
     ) -> Iterator[_Condition]:
         """Yield the unprimed conjuncts of an operator call, and those of the actions that it calls in turn."""
-        applied = f"{operator.name}({', '.join(arguments)})" if arguments else operator.name
-        of = f"{operator.name}({', '.join(operator.parameters)})" if arguments else operator.name
-        for number, text in enumerate(operator.conjuncts, start=1):
-            if source.has_prime(text):
+        values = dict(zip(operator.parameters, arguments, strict=True))
+        for conjunct in operator.conjuncts:
+            if not conjunct.is_action:
+                yield self._condition(_signature(operator), conjunct, ex.substituted(conjunct, values), shapes)
                 continue
-            inner = source.call(text)
-            called = self._source.definitions.get(inner[0]) if inner else None
-            if inner is not None and called is not None and called.is_action and called.conjuncts:
-                given = [_substituted(argument, operator.parameters, arguments) for argument in inner[1]]
+            called = self._source.copyable(conjunct)
+            if called is None or called.is_recursive or any(called.arities) or not called.body.has_prime:
+                continue
+            if called.conjuncts and not any(each.is_action for each in conjunct.operands):
+                given = [ex.substituted(argument, values) for argument in conjunct.operands]
                 inner_shapes = {
                     parameter: self._shape(argument, shapes) or self._named.get(parameter)
-                    for parameter, argument in zip(called.parameters, given, strict=False)
+                    for parameter, argument in zip(map(ex.spelling, called.parameters), given, strict=True)
                 }
-                self._calls.append(_Call(f"argument {len(self._calls)}", called, given, inner_shapes))
+                texts = list(map(self._printer.text, given))
+                self._calls.append(_Call(f"argument {len(self._calls)}", called, texts, inner_shapes))
                 yield from self._conditions(called, given, inner_shapes)
-            elif not self._source.is_action(text):
-                yield self._condition(of, text, f"{applied}!{number}", shapes)
 
-    def _condition(self, of: str, text: str, name: str, shapes: Shapes) -> _Condition:
-        compared = source.comparison(text)
-        if compared is not None:
-            left, right = self._side_shapes(compared, shapes)
-            return _Condition(of, text, name, f"{name}!1", f"{name}!2", left, right)
-        quantified = source.for_all(text)
-        if quantified is None:
-            return _Condition(of, text, name)
-        variable, domain, body = quantified
-        body_compared = source.comparison(body)
-        if body_compared is None:
-            return _Condition(of, text, name)
+    def _condition(self, of: str, formula: Expression, closed: Expression, shapes: Shapes) -> _Condition:
+        """Return the condition for a conjunct. `closed` is the conjunct with the operator's arguments substituted."""
+        name = self._printer.operand(closed)
+        if formula.operator in ex.COMPARISONS:
+            left, right = map(self._printer.operand, closed.operands)
+            return _Condition(of, formula, name, left, right, *self._side_shapes(formula, shapes))
+        domain = formula.bounds[0].members if formula.operator == ex.FOR_ALL and len(formula.binds) == 1 else None
+        if domain is None or formula.operands[0].operator not in ex.COMPARISONS:
+            return _Condition(of, formula, name)
         # both sides, for each member that fails
         members = self._shape(domain, shapes)
         index = members.member if members is not None else None
-        left, right = self._side_shapes(body_compared, {**shapes, variable: index})
-        failing = f"{{x_ \\in {name}!1 : ~({name}!(x_))}}"
+        side_shapes = self._side_shapes(formula.operands[0], {**shapes, ex.spelling(formula.binds[0]): index})
+        [body], [bound] = closed.operands, closed.bounds
+        failing = Bound(
+            bound.names, ex.built_in("$SubsetOf", ex.built_in(ex.NOT, body), bounds=[bound]), bound.is_tuple
+        )
+        left, right = (self._printer.text(ex.built_in("$FcnConstructor", s, bounds=[failing])) for s in body.operands)
         return _Condition(
-            of,
-            text,
-            name,
-            f"[x_ \\in {failing} |-> {name}!(x_)!1]",
-            f"[x_ \\in {failing} |-> {name}!(x_)!2]",
-            Shape(index=index or Shape(), member=left),
-            Shape(index=index or Shape(), member=right),
+            of, formula, name, left, right, *(Shape(index=index or Shape(), member=s) for s in side_shapes)
         )
 
-    def _side_shapes(self, compared: tuple[str, str, str], shapes: Shapes) -> tuple[Shape | None, Shape | None]:
-        left, operator, right = compared
+    def _side_shapes(self, comparison: Expression, shapes: Shapes) -> tuple[Shape | None, Shape | None]:
+        operator, (left, right) = comparison.name, comparison.operands
         left_shape, right_shape = self._shape(left, shapes), self._shape(right, shapes)
         if operator in ("\\in", "\\notin"):
             if right_shape is None and left_shape is not None:
@@ -305,34 +309,35 @@ class Explanation:
             left_shape, right_shape = left_shape or right_shape, right_shape or left_shape
         return left_shape, right_shape
 
-    def _shape(self, text: str, shapes: Shapes) -> Shape | None:
-        """Infer from an expression's text which domains the numbers in its value belong to. Returns None if unknown."""
-        text = text.strip().replace("'", "")
-        if self._manifest.spec is not None and re.fullmatch(r"e\.\w+", text):
-            text = f"{self._kind.name}_{text.removeprefix('e.')}(e)"
-        if text in shapes:
-            return shapes[text]
-        if text.startswith("DOMAIN "):
-            inner = self._shape(text.removeprefix("DOMAIN "), shapes)
-            return Shape(member=inner.index) if inner is not None and inner.index is not None else None
-        applied = source.call(text)
-        if applied is not None:
-            prefix, _, name = applied[0].partition("_")
-            kind = self._manifest.kinds.get(prefix)
-            domain = "node" if name == "node" else kind.fields.get(name) if kind else None
-            if kind is None or domain is None:
-                return None
-            is_set = self._manifest.domains[domain].type == "set"
-            return Shape(member=Shape(domain="node")) if is_set else Shape(domain=domain)
-        path = _PATH.match(text)
-        shape = self._state.get(path[1]) if path else None
-        if path is None or shape is None:
+    def _shape(self, value: Expression, shapes: Shapes) -> Shape | None:
+        """Infer from an expression's form which domains the numbers in its value belong to. Returns None if unknown."""
+        if not value.operands:
+            name = "" if value.kind == Kind.STRING else ex.spelling(value.name)
+            return shapes[name] if name in shapes else self._state.get(name)
+        if value.kind == Kind.DEFINITION:
+            kind, _, name = value.name.partition("_")
+            return self._field_shape(kind, name)
+        if value.operator == ex.SELECT and self._manifest.spec is not None and is_event(value.operands[0]):
+            return self._field_shape(self._kind.name, value.operands[1].name)
+        first = value.operands[0]
+        inner = (self._state.get(first.name) if first.kind == Kind.VARIABLE else None) or self._shape(first, shapes)
+        if inner is None:
             return None
-        for step in _steps(path[2]):
-            shape = shape.member if step == "[]" else (shape.fields or {}).get(step)
-            if shape is None:
-                return None
-        return shape
+        return {
+            ex.PRIME: inner,
+            ex.APPLY: inner.member,
+            ex.SELECT: (inner.fields or {}).get(value.operands[-1].name),
+            "DOMAIN": Shape(member=inner.index) if inner.index is not None else None,
+        }.get(value.operator)
+
+    def _field_shape(self, kind: str, name: str) -> Shape | None:
+        if kind not in self._manifest.kinds:
+            return None
+        domain = "node" if name == "node" else self._manifest.kinds[kind].fields.get(name)
+        if domain is None:
+            return None
+        is_set = self._manifest.domains[domain].type == "set"
+        return Shape(member=Shape(domain="node")) if is_set else Shape(domain=domain)
 
     # -- evaluating ----------------------------------------------------------------------------------------------------
 
@@ -363,13 +368,13 @@ class Explanation:
     def _conjunct(self, condition: _Condition, number: int, values: Mapping[str, str]) -> Conjunct:
         holds = values.get(f"holds {number}")
         left, right = values.get(f"left {number}"), values.get(f"right {number}")
-        if left is not None and _is_empty(parse(left)) and condition.left.startswith("[x_"):
+        if left is not None and _is_empty(parse(left)) and condition.formula.operator == ex.FOR_ALL:
             left = right = None
-        compared, found = source.comparison(condition.text), []
-        if holds == "FALSE" and compared and left and right:
-            found = differences(parse(left), compared[1], parse(right), condition.left_shape, self._words.decode)
+        operator, found = condition.formula.operator, []
+        if holds == "FALSE" and operator in ex.COMPARISONS and left and right:
+            found = differences(parse(left), operator, parse(right), condition.left_shape, self._words.decode)
         return Conjunct(
-            text=condition.text,
+            text=self._source.text(condition.formula),
             holds=None if holds is None else holds == "TRUE",
             left="" if left is None else self._words.show(left, condition.left_shape),
             right="" if right is None else self._words.show(right, condition.right_shape),
@@ -381,14 +386,14 @@ class Explanation:
         """Return the operator signature `of` with the values of its arguments, such as `Vote(n = n1)`, if known."""
         for call in self._calls:
             operator = call.operator
-            if of != f"{operator.name}({', '.join(operator.parameters)})":
+            if of != _signature(operator):
                 continue
             shown = []
-            for parameter, argument in zip(operator.parameters, call.arguments, strict=True):
-                value = values.get(f"{call.tag} {argument}")
+            for parameter, tag in zip(map(ex.spelling, operator.parameters), call.probes, strict=True):
+                value = values.get(tag)
                 text = "?" if value is None else self._words.show(value, call.shapes.get(parameter))
                 shown.append(f"{parameter} = {text}")
-            return f"{operator.name}({', '.join(shown)})"
+            return call_text(operator.name, shown)
         return of
 
     def _enabled(self, values: Mapping[str, Value]) -> Iterator[str]:
@@ -423,6 +428,11 @@ def first_false(replay: Replay, explanations: Sequence[Explanation]) -> list[Eva
     return [each.from_printed(values.get(number, {})) for number, each in enumerate(explanations, start=1)]
 
 
+def is_event(value: Expression) -> bool:
+    """Return whether an expression is the parameter `e`, which by convention is the event that is being replayed."""
+    return value.kind == Kind.BOUND and ex.spelling(value.name) == "e"
+
+
 def _printed(tag: str, expression: str) -> str:
     return f'PrintT(<<trace, "{tag}", {expression}>>)'
 
@@ -431,30 +441,5 @@ def _is_empty(value: Value) -> bool:
     return value == Set(()) or value == Function(())
 
 
-def _substituted(text: str, parameters: Sequence[str], arguments: Sequence[str]) -> str:
-    """Return TLA+ text with each parameter replaced by the corresponding argument."""
-    for parameter, argument in zip(parameters, arguments, strict=True):
-        # TLA+ text has backslashes, which a replacement would read as escapes
-        text = re.sub(rf"\b{re.escape(parameter)}\b", argument.replace("\\", r"\\"), text)
-    return text
-
-
-def _steps(path: str) -> Iterator[str]:
-    """Yield the selectors of an access path. For example, `[a][b].c` yields "[]", "[]" and "c"."""
-    depth, name = 0, ""
-    for character in path + ".":
-        if character == "[":
-            depth += 1
-            if depth == 1 and name:
-                yield name
-                name = ""
-        elif character == "]":
-            depth -= 1
-            if depth == 0:
-                yield "[]"
-        elif depth == 0 and character == ".":
-            if name:
-                yield name
-            name = ""
-        elif depth == 0:
-            name += character
+def _signature(operator: Definition) -> str:
+    return call_text(operator.name, map(ex.spelling, operator.parameters))

@@ -1,16 +1,17 @@
 """Decides what a replay checks besides the actions that events are mapped to: Init, Next, invariants and properties."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from textwrap import dedent
 from typing import Final
 
 from checker.errors import CannotCheck
 from checker.scope import Detail, SpecScope
+from checker.tla import expression as ex
 from checker.tla import temporal, tlc_config
-from checker.tla.implication import Goal, free_actions
-from checker.tla.tla_formula import one_line
+from checker.tla.actions import calls, free_actions
+from checker.tla.expression import Expression, canonical
+from checker.tla.implication import Goal
 from checker.tla.tla_source import Source
 from checker.trace.manifest import Manifest, Refinement
 from checker.trace.mapping import Spec, listed
@@ -24,7 +25,20 @@ _NEEDS_MODEL: Final = "needs `checker model`"
 _UNRECOGNISED: Final = "not recognised as safety or liveness"
 _NOT_FAIRNESS: Final = "liveness other than WF or SF"
 _SPECIFICATION: Final = "the specification"
-_IS_RESUMED: Final = "IsResumed(trace)"
+EVENT: Final = "e#event"
+"""The bound name that stands for the event `e` in the trees of a manifest's formulas."""
+
+
+@dataclass(frozen=True, slots=True)
+class Formulas:
+    """The parsed formulas of a manifest's [spec]. They may mention `EVENT`.
+
+    `steps` has the action of each step by the kind of event. It is empty if `spec.check_next` is true.
+    """
+
+    specification: Expression
+    init: Sequence[Expression]
+    steps: Mapping[str, Sequence[Expression]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +48,8 @@ class Obligations:
     Attributes:
         init: The conjuncts of the initial predicate.
         next: The next-state relation, or None if TLC is not to evaluate it.
+        conditions: The side conditions that TLC evaluates instead of `next` (checker/tla/implication.py), by the kind
+            of event and the number of its step, from 1. Those that always hold are left out.
         subscript: The `vars` of `[Next]_vars`, or None for all variables.
         properties: The conjuncts of each PROPERTY by name. The list is empty if the spec already defines the property.
         checks: The summary for the verdict of what is and is not checked.
@@ -41,59 +57,62 @@ class Obligations:
 
     init: tuple[str, ...]
     next: str | None
+    conditions: dict[tuple[str, int], str]
     subscript: str | None
     properties: dict[str, list[str]]
     checks: SpecScope
 
 
-def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
+def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formulas) -> Obligations:
     """Return the initial predicate, next-state relation and properties to check for a manifest with a [spec] section.
 
     Raises CannotCheck if the manifest names an undefined property, or a specification that has no Init and Next.
     """
-    whole = temporal.specification(source, spec.specification)
-    init, step = whole.init, whole.next
-    if spec.specification != "Spec" and not temporal.split(source, spec.specification):
+    whole = temporal.specification(source, formulas.specification)
+    init, printer = whole.init, source.printer.binding([EVENT])
+    if spec.specification != "Spec" and not temporal.split(source, formulas.specification):
         raise CannotCheck(
             f"{manifest.path}: spec.specification is {spec.specification!r}; give a formula like Init /\\ [][Next]_vars"
         )
-    first = listed(spec.init) or tuple(init) or ("Init",)
-    step = step if spec.check_next else None
+    first = listed(spec.init) or tuple(map(printer.text, init)) or ("Init",)
+    conditions = None if spec.check_next else _side_conditions(source.without(spec.constants), whole, formulas)
     checked, not_checked = [_ACTIONS], {}
     if any(manifest.kinds[kind].transition.snapshot for kind in spec.initial):
         not_checked["Init"] = "a snapshot gives the initial state"
-    elif _normalized(init) & spec.constants.keys():
+    elif any(each.operator in spec.constants for each in init):
         not_checked["Init"] = _REPLACED
-    elif init and _normalized(init) <= _normalized(first):
-        checked += sorted(_normalized(init))
+    elif init and _normalized(init) <= _normalized(formulas.init or init):
+        checked += sorted(set(map(source.text, init)))
     else:
         not_checked["Init"] = "spec.init replaces it" if init else _NOT_FOUND
-    if step is None and whole.next and _is_next_implied(manifest, spec, source, whole):
-        checked.append(one_line(whole.next))
-    elif step is None:
-        not_checked["Next"] = _NOT_FOUND if spec.check_next else "spec.check_next is false"
-    elif one_line(step) in spec.constants:
+    if whole.next is None:
+        not_checked["Next"] = _NOT_FOUND
+    elif whole.next.operator in spec.constants:
         not_checked["Next"] = _REPLACED
+    elif spec.check_next or conditions is not None:
+        checked.append(source.text(whole.next))
     else:
-        checked.append(one_line(step))
+        not_checked["Next"] = "spec.check_next is false"
     properties: dict[str, list[str]] = {}
     if safety := [part for part in whole.other if part.is_safety]:
-        properties[_OTHER_CONJUNCTS] = [part.text for part in safety]
-        checked += (_quoted(part, _SPECIFICATION) for part in safety)
+        properties[_OTHER_CONJUNCTS] = [printer.text(part.formula) for part in safety]
+        checked += (_quoted(source, part, _SPECIFICATION) for part in safety)
     for part in whole.other:
         if not part.is_safety:
-            not_checked[_quoted(part, _SPECIFICATION)] = _NOT_FAIRNESS if part.kind == "liveness" else _UNRECOGNISED
+            not_checked[_quoted(source, part, _SPECIFICATION)] = (
+                _NOT_FAIRNESS if part.kind == "liveness" else _UNRECOGNISED
+            )
     is_covered = not not_checked
     checked += spec.invariants
     for name in spec.properties:
         if name not in source.levels:
             raise CannotCheck(f"{manifest.path}: spec.properties: {spec.module} has no definition of {name!r}")
-        parts = temporal.parts(source, name)
+        parts = temporal.parts(source, source.named(name))
         if temporal.is_safety(source, name):
             properties[name] = []
-        elif conjuncts := [part.text for part in parts if part.is_safety]:
+        elif conjuncts := [printer.text(part.formula) for part in parts if part.is_safety]:
             properties[_SAFETY_OF + name] = conjuncts
-        covered, omitted = _scope_of_property(name, parts)
+        covered, omitted = _scope_of_property(source, name, parts)
         checked += covered
         not_checked |= omitted
     not_checked["deadlock"] = Detail(_NEEDS_MODEL)  # no trace can show one
@@ -101,7 +120,14 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
         if name not in source.constants:
             not_checked[f"the definition of {name}"] = _REPLACED
     checks = SpecScope(manifest.name, tuple(checked), not_checked, is_covered, is_ours=manifest.is_ours)
-    return Obligations(first, step, whole.subscript, properties, checks)
+    return Obligations(
+        init=first,
+        next=printer.text(whole.next) if whole.next and spec.check_next else None,
+        conditions={step: printer.text(each) for step, each in (conditions or {}).items() if each != ex.TRUE},
+        subscript=printer.operand(whole.subscript) if whole.subscript else None,
+        properties=properties,
+        checks=checks,
+    )
 
 
 def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScope:
@@ -138,31 +164,39 @@ def title(name: str) -> str:
     return _SPECIFICATION if name == _OTHER_CONJUNCTS else name.removeprefix(_SAFETY_OF)
 
 
-def _is_next_implied(manifest: Manifest, spec: Spec, source: Source, whole: temporal.Specification) -> bool:
-    """Return whether each step of each event changes nothing, or is an action that Next allows with any arguments."""
-    definition = source.definitions.get(one_line(whole.next or ""))
-    if definition is None or not spec.constants.keys() <= set(source.constants):
-        return False
-    goal = Goal(source, free_actions(definition.body), whole.subscript)
-    steps = (step for kind in manifest.kinds.values() for step in kind.transition.steps)
-    return all(any(goal.follows_from(dedent(each).strip()) for each in listed(step.action)) for step in steps)
+def _side_conditions(
+    source: Source, whole: temporal.Specification, formulas: Formulas
+) -> dict[tuple[str, int], Expression] | None:
+    """Return the condition under which each step of each event satisfies `[Next]_vars`, or None if one has none."""
+    if whole.next is None:
+        return None
+    goal = Goal(source, list(calls(source, whole.next)), subscript=whole.subscript or source.all_variables)
+    conditions = {}
+    for kind, steps in formulas.steps.items():
+        for number, step in enumerate(steps, 1):
+            condition = goal.condition(step)
+            if condition is None or not source.can_print(condition, [EVENT]):
+                return None
+            conditions[kind, number] = condition
+    return conditions
 
 
 def _parts_of_spec(source: Source, properties: Sequence[str]) -> dict[str, bool]:
     """Return, for each conjunct of Spec, whether one of these properties has that conjunct."""
-    whole = temporal.specification(source)
-    init, step = whole.init, whole.next
-    found = _normalized(part.text for name in properties for part in temporal.parts(source, name))
+    whole = temporal.specification(source, source.named("Spec"))
+    parts = [part for name in properties for part in temporal.parts(source, source.named(name))]
+    found = _normalized(part.formula for part in parts)
+    boxes = (part.formula.operands[0].operands for part in parts if part.kind == "action")
+    steps = _normalized(step for step, kept in boxes if canonical(kept) == canonical(whole.subscript or kept))
     return {
-        "Init": bool(init) and _normalized(init) <= found,
-        "Next": step is not None and any(text.startswith(f"[][{one_line(step)}]_") for text in found),
-        **{_quoted(part, _SPECIFICATION): one_line(part.text) in found for part in whole.other},
+        "Init": bool(whole.init) and _normalized(whole.init) <= found,
+        "Next": whole.next is not None and canonical(whole.next) in steps,
+        **{_quoted(source, part, _SPECIFICATION): canonical(part.formula) in found for part in whole.other},
     }
 
 
 def _replaced_in(specification: str, source: Source, config: str) -> dict[str, str]:
-    used = source.used_by([specification])
-    words = used.union(*(source.definitions[name].words for name in used))
+    words = set(map(ex.spelling, {each.operator for each in source.behind(source.named(specification))}))
     return {name: value for name, value in replaced_definitions(source, config).items() if name in words}
 
 
@@ -185,9 +219,9 @@ def _gap_of_model(manifest: Manifest, refinement: Refinement, source: Source, co
     return ""
 
 
-def _free_operators(source: Source, formulas: Sequence[str]) -> set[str]:
+def _free_operators(source: Source, formulas: Sequence[Expression]) -> set[str]:
     """Return the operators that imply each of these formulas, whatever their arguments."""
-    named = (source.definitions.get(one_line(formula)) for formula in formulas)
+    named = (source.definitions.get(formula.operator) for formula in formulas)
     allowed = [free_actions(definition.body) if definition else set() for definition in named]
     return set.intersection(*allowed) if allowed else set()
 
@@ -196,37 +230,40 @@ def _gap(manifest: Manifest, refinement: Refinement, source: Source, config: str
     """Return why a refinement is not established, or "" if it is."""
     if refinement.model and (gap := _gap_of_model(manifest, refinement, source, config)):
         return gap
-    whole = temporal.split(source, refinement.specification)
-    own = temporal.split(source, "".join(tlc_config.names(config, "SPECIFICATION")))
+    whole = temporal.split(source, source.named(refinement.specification))
+    own = temporal.split(source, source.named("".join(tlc_config.names(config, "SPECIFICATION"))))
     if whole is None or whole.other or own is None or own.next is None:
         return "both it and the trace module's SPECIFICATION must have the form Init /\\ [][Next]_vars"
-    replaced = replaced_definitions(source, config)
+    assert whole.next and whole.subscript
+    replaced = replaced_definitions(source, config).keys()
+    source = source.without(replaced)
     inits = {refinement.init} if refinement.model else _free_operators(source, whole.init)
-    actions = refinement.actions or _free_operators(source, [whole.next or ""])
-    if not any(map(Goal(source, inits, replaced=replaced, false=[_IS_RESUMED]).follows_from, own.init)):
+    actions = set(refinement.actions) or _free_operators(source, [whole.next])
+    is_resumed = source.named("IsResumed", source.named("trace"))
+    if not any(map(Goal(source, operators=inits - replaced, false=[is_resumed]).follows_from, own.init)):
         return f"{manifest.trace_module} may begin without {refinement.init or 'Init'}"
-    if not Goal(source, actions, whole.subscript, replaced).follows_from(own.next):
+    if not Goal(source, operators=actions - replaced, subscript=whole.subscript).follows_from(own.next):
         allowed = "refines.actions" if refinement.model else "Next with any arguments"
-        return f"{manifest.trace_module} may change {whole.subscript} by a step that is not in {allowed}"
+        return f"{manifest.trace_module} may change {source.text(whole.subscript)} by a step that is not in {allowed}"
     return ""
 
 
-def _scope_of_property(name: str, parts: Sequence[temporal.Part]) -> tuple[list[str], dict[str, str]]:
+def _scope_of_property(source: Source, name: str, parts: Sequence[temporal.Part]) -> tuple[list[str], dict[str, str]]:
     """Return the parts of a property that a replay checks, and a mapping from each unchecked part to the reason."""
     safety = [part for part in parts if part.is_safety]
-    unrecognised = {_quoted(part, name): _UNRECOGNISED for part in parts if part.kind == "unrecognised"}
+    unrecognised = {_quoted(source, part, name): _UNRECOGNISED for part in parts if part.kind == "unrecognised"}
     has_liveness = any(part.kind in ("fairness", "liveness") for part in parts)
     liveness = {f"the liveness part of {name}": _NEEDS_MODEL} if has_liveness else {}
     if unrecognised:
-        return [_quoted(part, name) for part in safety], unrecognised | liveness
+        return [_quoted(source, part, name) for part in safety], unrecognised | liveness
     if not safety:
         return [], {name: _NEEDS_MODEL}
     return [f"the safety part of {name}" if has_liveness else name], liveness
 
 
-def _quoted(part: temporal.Part, whole: str) -> str:
-    return f"`{one_line(part.text)}` in {whole}"
+def _quoted(source: Source, part: temporal.Part, whole: str) -> str:
+    return f"`{part.text(source)}` in {whole}"
 
 
-def _normalized(formulas: Iterable[str]) -> set[str]:
-    return set(map(one_line, formulas))
+def _normalized(formulas: Iterable[Expression]) -> set[Hashable]:
+    return set(map(canonical, formulas))

@@ -11,11 +11,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Literal, Protocol, cast
 
+from checker.replay import obligations
 from checker.replay.driver import IN_NEXT, STEP
-from checker.replay.evaluate import EVENT, Evaluated, Explanation
+from checker.replay.evaluate import EVENT, Evaluated, Explanation, is_event
 from checker.replay.replay import Replay
+from checker.tla import expression as ex
 from checker.tla import tla_source
-from checker.tla.tla_formula import AND, Exists, If, Junction, Let, one_line, outermost
+from checker.tla.expression import Bound, Expression, Kind
+from checker.tla.printer import Printer, call_text
 from checker.tla.tla_value import Function, Value, parse
 from checker.verdict import Conjunct
 
@@ -28,13 +31,9 @@ ALTERNATIVES_MAX: Final = 3
 """The maximum number of failed disjuncts that an explanation shows, if several came equally close to succeeding."""
 
 _OUTSIDE_NEXT: Final = "its action allows it, but it is not a step of the spec's Next"
-_NEXT_REMEDY: Final = (
-    "if Next has bounds for model checking, raise them in spec.constants, or set spec.check_next = false"
-)
+_NEXT_REMEDY: Final = "if Next has bounds for model checking, raise them in spec.constants"
 
-_BOOKKEEPING = re.compile(rf"\b({STEP}|TraceVariables)\b")
-_FIELD = re.compile(r"(?<![\w.])(?!e\.)(\w+)\.(\w+)")
-"""The pattern for an access `record.field`, where the record is not the event `e`."""
+_BOOKKEEPING: Final = frozenset((STEP, "TraceVariables"))
 _PRINTED = re.compile(r'^<<\s*"(state|passed|failed|enabled)",\s*(\d+),\s*(.*?)\s*>>$', re.DOTALL)
 
 
@@ -48,7 +47,7 @@ class Presenter(Protocol):
 
     def show(self, name: str, value: Value) -> str: ...
 
-    def false_conjunct(self, text: str, sides: Sequence[Value], of: str) -> Conjunct: ...
+    def false_conjunct(self, formula: Expression, sides: Sequence[Value], of: str) -> Conjunct: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,12 +55,14 @@ class _Point:
     """A print statement in the instrumented copy of an action.
 
     Points are numbered in the order of the text. `scope` is the number of the point of the enclosing operator call.
+    `formula` is what may fail at the point, which for a choice is the tuple of its sets.
     """
 
     role: Literal["call", "choice", "branch", "formula"]
     scope: int
     text: str = ""
     names: tuple[str, ...] = ()
+    formula: Expression = ex.TRUE
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,10 +105,7 @@ def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Expl
 
 
 class InstrumentedCopy:
-    """A builder of instrumented copies of TLA+ formulas, which print TLC's progress through them.
-
-    The builder adds no bulleted lists, only infix operators, so the original text can stay in its columns.
-    """
+    """A builder of instrumented copies of TLA+ formulas, which print TLC's progress through them."""
 
     def __init__(self, source: tla_source.Source, replaced: frozenset[str], *, is_thorough: bool) -> None:
         self.source = source
@@ -118,109 +116,125 @@ class InstrumentedCopy:
         self._mapped: frozenset[str] = frozenset()
 
     def step(self, operator: str) -> str:
-        """Return an instrumented copy of an event's action, and of the check against Next if the module has one."""
+        """Return an instrumented copy of the action for an event `e`, and of the check against Next, if any."""
         self._mapped = frozenset()
-        action = self.formula(f"{operator}(e)")
+        printer = replace(self.source.printer, scope={obligations.EVENT: "e"})
+        action = self.formula(self.source.named(operator, ex.bound_name(obligations.EVENT)), printer)
         if IN_NEXT not in self.source.definitions:
             return action
         self._mapped = self.source.used_by([operator])
-        return f"({action} /\\ {self.formula(IN_NEXT)})"
+        return f"({action} /\\ {self.formula(self.source.named(IN_NEXT), printer)})"
 
-    def formula(self, text: str, calls: tuple[int, ...] = (0,), later: Sequence[str] = ()) -> str:
-        """Return a formula that is equivalent to `text`, but prints which of its parts hold.
+    def formula(
+        self, formula: Expression, printer: Printer, calls: tuple[int, ...] = (0,), later: Sequence[Expression] = ()
+    ) -> str:
+        """Return TLA+ that is equivalent to a formula, but prints which of its parts hold.
 
         `calls` has the points of the enclosing operator calls, and `later` has the conjuncts that follow the formula.
         """
-        match outermost(text):
-            case Junction(operator, parts) if operator == AND:
-                copies = [self.formula(part, calls, (*parts[at:], *later)) for at, part in enumerate(parts, 1)]
+        match formula.operator, formula.operands:
+            case ex.AND, parts:
+                copies = [self.formula(part, printer, calls, (*parts[at:], *later)) for at, part in enumerate(parts, 1)]
                 return "(" + " /\\ ".join(copies) + ")"
-            case Junction(_, parts):
+            case ex.OR, parts:
                 mark = _print("passed", self._add(_Point("branch", calls[-1])))
                 shown = self.worth_showing(parts)
-                copies = [self.formula(part, calls) if part in shown else verbatim(part) for part in parts]
+                copies = [self.formula(p, printer, calls) if p in shown else printer.operand(p) for p in parts]
                 return "(" + " \\/ ".join(f"({mark} /\\ {each})" for each in copies) + ")"
-            case Exists() as exists:
-                return self._exists(exists, calls)
-            case Let(head, body):
-                return f"(\n{head} {self.formula(body, calls)})"
-            case If(condition, then, otherwise):
-                first, second = (
-                    self.formula(then, calls, later),
-                    self.formula(otherwise, calls) if otherwise else "TRUE",
-                )
-                return f"(IF {verbatim(condition)} THEN {first} ELSE {second})"
-            case _:
-                return self._call(text, calls) or self._innermost(text, calls[-1], later)
+            case ex.EXISTS, _ if formula.is_bounded_exists:
+                return self._exists(formula, printer, calls)
+            case ex.LET, (body,):
+                head, inner = printer.let(formula)
+                return f"({head} {self.formula(body, inner, calls)})"
+            case ex.IF | "=>", (condition, then, *otherwise):
+                first = self.formula(then, printer, calls, later)
+                second = self.formula(otherwise[0], printer, calls) if otherwise else "TRUE"
+                return f"(IF {printer.operand(condition)} THEN {first} ELSE {second})"
+        return self._call(formula, printer, calls) or self._innermost(formula, printer, calls[-1], later)
 
-    def worth_showing(self, disjuncts: Sequence[str]) -> Sequence[str]:
+    def worth_showing(self, disjuncts: Sequence[Expression]) -> Sequence[Expression]:
         """Return the disjuncts to instrument. Of Next, these have most in common with the event's action."""
-        shared = {each: len(self._mapped & self.source.used_by(re.findall(r"\w+", each))) for each in disjuncts}
-        return [each for each in disjuncts if shared[each] == max(shared.values())]
+        shared = [len(self._mapped & self.source.used_by(each.names(Kind.DEFINITION))) for each in disjuncts]
+        return [each for each, own in zip(disjuncts, shared, strict=True) if own == max(shared)]
 
     def _add(self, point: _Point) -> int:
         self.points.append(point)
         return len(self.points) - 1
 
-    def _exists(self, exists: Exists, calls: tuple[int, ...]) -> str:
-        names = tuple(name for name, _ in exists.bounds)
-        shown = ", ".join(f"{name} \\in {one_line(members)}" for name, members in exists.bounds)
-        bounds = ", ".join(f"{name} \\in {verbatim(members)}" for name, members in exists.bounds)
-        number = self._add(_Point("choice", calls[-1], f"\\E {shown}", names))
-        search = f"\\E {bounds} : {_print('passed', number, names)} /\\ {self.formula(exists.body, calls)}"
+    def _exists(self, exists: Expression, printer: Printer, calls: tuple[int, ...]) -> str:
+        bounds, inner = printer.bounds(exists.bounds)
+        sets = {bound: bound.members for bound in exists.bounds if bound.members}
+        searched = ex.built_in(ex.TUPLE, *sets.values())
+        if self.points[calls[-1]].text == IN_NEXT and "TraceEvent" in searched.names(Kind.DEFINITION):
+            self._mapped = frozenset()  # side conditions have only disjuncts that concern their event
+            return f"(\\E {bounds} : {self.formula(exists.operands[0], inner, calls)})"
+        shown = ", ".join(f"{_element(bound)} \\in {self.source.text(members)}" for bound, members in sets.items())
+        number = self._add(_Point("choice", calls[-1], f"\\E {shown}", tuple(map(ex.spelling, exists.binds)), searched))
+        chosen = _print("passed", number, [inner.scope[name] for name in exists.binds])
+        search = f"\\E {bounds} : {chosen} /\\ {self.formula(exists.operands[0], inner, calls)}"
         return f"(IF (\\E {bounds} : TRUE) THEN ({search}) ELSE ~{_print('failed', number, ['0'])})"
 
-    def _call(self, text: str, calls: tuple[int, ...]) -> str | None:
-        name, arguments = tla_source.call(text) or (text.strip(), [])
-        called = self.source.definitions.get(name)
+    def _call(self, call: Expression, printer: Printer, calls: tuple[int, ...]) -> str | None:
+        name, called = call.name, self.source.copyable(call)
         if called is None or name in self._replaced or len(calls) > CALL_DEPTH_MAX or len(self.points) > POINTS_MAX:
             return None
-        if not all(map(str.isidentifier, called.parameters)):  # it takes an operator
+        if any(called.arities) or any(self.points[each].text == name for each in calls):
             return None
-        if name in called.words and any(self.points[call].text == name for call in calls):
-            return None
-        given = zip(called.parameters, arguments, strict=False) if self._is_thorough else ()
-        names = tuple(parameter for parameter, each in given if each != "e" and not tla_source.has_prime(each))
-        number = self._add(_Point("call", calls[-1], name, names))
-        body = self.formula(called.body, (*calls, number))
-        parameters = f"({', '.join(called.parameters)})" if called.parameters else ""
-        self.definitions.append(f"{MODULE}_{number}{parameters} == {_print('passed', number, names)} /\\ {body}")
-        return f"({MODULE}_{number}\n{text.replace(name, ' ' * len(name), 1)}\n)"
+        given = zip(called.parameters, call.operands, strict=True) if self._is_thorough else ()
+        shown = [parameter for parameter, each in given if not is_event(each) and not each.is_action]
+        number = self._add(_Point("call", calls[-1], name, tuple(map(ex.spelling, shown))))
+        inner = self.source.printer.binding(called.parameters)
+        body = self.formula(called.body, inner, (*calls, number))
+        head = call_text(f"{MODULE}_{number}", (inner.scope[each] for each in called.parameters))
+        self.definitions.append(f"{head} == {_print('passed', number, [inner.scope[n] for n in shown])} /\\ {body}")
+        return call_text(f"{MODULE}_{number}", map(printer.text, call.operands))
 
-    def _innermost(self, text: str, scope: int, later: Sequence[str]) -> str:
+    def _innermost(self, formula: Expression, printer: Printer, scope: int, later: Sequence[Expression]) -> str:
         """Return a copy of an indivisible formula that prints whether the formula held.
 
         IF cannot test the formula, because it may assign a variable. A TLC register records the outcome instead.
         """
-        if _BOOKKEEPING.search(text):
-            return verbatim(text)
-        number = self._add(_Point("formula", scope, one_line(text)))
-        held = f"{verbatim(text)} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number)}"
-        score = " + ".join(["0", *self._scores(later if self._is_thorough and _FIELD.search(text) else ())])
-        failed = f"~TLCGet({number}) /\\ ~{_print('failed', number, [score, *_sides(text)])}"
+        text = verbatim(printer.text(formula))  # SANY is very slow on long lines
+        if _BOOKKEEPING & formula.names(Kind.VARIABLE, Kind.DEFINITION):
+            return text
+        number = self._add(_Point("formula", scope, self.source.text(formula), formula=formula))
+        held = f"{text} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number)}"
+        score = " + ".join(["0", *self._scores(later if self._is_thorough and _fields(formula) else (), printer)])
+        failed = f"~TLCGet({number}) /\\ ~{_print('failed', number, [score, *map(printer.operand, _sides(formula))])}"
         return f"(TLCSet({number}, FALSE) /\\ (({held}) \\/ ({failed})))"
 
-    def _scores(self, conjuncts: Sequence[str]) -> Iterator[str]:
+    def _scores(self, conjuncts: Sequence[Expression], printer: Printer) -> Iterator[str]:
         """Yield a TLA+ expression for each comparison of record fields: 1 if the fields exist and it holds, else 0."""
-        for text in conjuncts:
-            fields = [f'"{name}" \\in DOMAIN {record}' for record, name in _FIELD.findall(text)]
-            formula = outermost(text)
+        for each in conjuncts:
+            fields = [f'"{name.name}" \\in DOMAIN {printer.text(record)}' for record, name in _fields(each)]
             # an implication that holds vacuously brings no message nearer
-            parts = [formula.condition, formula.then] if isinstance(formula, If) else [text]
-            if fields and tla_source.comparison(parts[-1]) and not self.source.is_action(text):
-                yield f"(IF {f' {AND} '.join([*fields, *map(verbatim, parts)])} THEN 1 ELSE 0)"
+            parts = each.operands[:2] if each.operator in (ex.IF, "=>") else (each,)
+            if fields and parts[-1].operator in ex.COMPARISONS and not each.is_action:
+                yield "(IF " + " /\\ ".join([*fields, *map(printer.operand, parts)]) + " THEN 1 ELSE 0)"
 
 
-def _sides(text: str) -> list[str]:
-    r"""Return both sides of a comparison in their original columns, or an empty list for any other formula.
+def _element(bound: Bound) -> str:
+    names = ", ".join(map(ex.spelling, bound.names))
+    return f"<<{names}>>" if bound.is_tuple else names
 
-    The list is also empty for `x' \in S`, because `x'` may have no value after that formula has failed.
+
+def _fields(formula: Expression) -> list[tuple[Expression, Expression]]:
+    """Return both parts of each `record.field` in a formula, where the record is a name from outside, but no event."""
+    selected, free = (each.operands for each in formula.walk() if each.operator == ex.SELECT), formula.free_names
+    return [
+        (record, name)
+        for record, name in selected
+        if record.kind != Kind.BUILT_IN and not record.operands and record.free_names <= free and not is_event(record)
+    ]
+
+
+def _sides(formula: Expression) -> Sequence[Expression]:
+    r"""Return both sides of a comparison, or nothing for any other formula.
+
+    The result is also empty for `x' \in S`, because `x'` may have no value after that formula has failed.
     """
-    compared = tla_source.comparison(text)
-    if compared is None or (compared[1] == "\\in" and re.fullmatch(r"\w+'", compared[0])):
-        return []
-    starts = (text.index(compared[0]), text.rindex(compared[2]))
-    return [verbatim(re.sub(r"\S", " ", text[:at]) + side) for at, side in zip(starts, compared[::2], strict=True)]
+    is_choice = formula.operator == "\\in" and formula.operands[0].operator == ex.PRIME
+    return formula.operands if formula.operator in ex.COMPARISONS and not is_choice else ()
 
 
 def verbatim(text: str) -> str:
@@ -292,8 +306,7 @@ def nearest_attempt(explanation: Presenter, copy: InstrumentedCopy, states: Sequ
     equals.pop(points[best.failed].text)
     failures = [best, *equals.values()][:ALTERNATIVES_MAX]
     conjuncts = [*_passed(explanation, points, best), *(_failed(explanation, points, each) for each in failures)]
-    words = {word for each in failures for word in re.findall(r"\w+", points[each.failed].text)}
-    words = words.union(*(copy.source.definitions[name].words for name in copy.source.used_by(words)))
+    words = copy.source.variables_behind(*(points[each.failed].formula for each in failures))
     variables, enabled = explanation.state(dict(zip(explanation.state_probes, _items(state.values), strict=False)))
     note = f"this is the nearest of {len(ranked):,} ways to take the step" if len(ranked) > 1 else ""
     found = Evaluated(conjuncts, {name: text for name, text in variables.items() if name in words}, enabled, note)
@@ -313,8 +326,10 @@ def _passed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt)
 
 def _failed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt) -> Conjunct:
     point = points[attempt.failed]
-    text = f"{point.text}, which is empty" if point.role == "choice" else point.text
-    return explanation.false_conjunct(text, attempt.sides, _applied(explanation, points, attempt, point.scope))
+    of = _applied(explanation, points, attempt, point.scope)
+    if point.role == "choice":
+        return Conjunct(f"{point.text}, which is empty", False, of=of)
+    return explanation.false_conjunct(point.formula, attempt.sides, of)
 
 
 def _applied(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt, call: int) -> str:

@@ -1,6 +1,6 @@
 """Finds the logged fields and the variables that an accepted replay does not vouch for (scope.Unconstrained).
 
-The text of the modules decides two cases: a field that nothing mentions is unconstrained, and one that is only
+The syntax of the modules decides two cases: a field that nothing mentions is unconstrained, and one that is only
 observed, or compared with a cause, is constrained. Any other mention proves nothing; checker/replay/variation.py tries
 those.
 """
@@ -12,16 +12,15 @@ from typing import Final
 
 from msgspec import UNSET
 
+from checker.replay.evaluate import is_event
 from checker.replay.replay import Replay
 from checker.replay.variation import EventField, vary
 from checker.scope import Unconstrained
-from checker.tla import tla_source
-from checker.tla.libraries import without_comments
-from checker.tla.tla_formula import Exists, If, Junction, Let, outermost
+from checker.tla import expression as ex
+from checker.tla.expression import Expression, Kind
 from checker.tla.tla_source import Source
 from checker.trace.load import COMMON_FIELDS, Traces
 from checker.trace.manifest import EventKind, Manifest
-from checker.trace.mapping import listed
 
 SCANNED_MAX: Final = 100
 """The maximum number of events of one kind to search for fields that the manifest does not declare.
@@ -30,7 +29,6 @@ The limit applies only to kinds whose declared fields are all mandatory and are 
 """
 
 _SPAN_FIELDS: Final = ("id", "trace", "parent", "links", "causes", "start", "end", "status", "resource")
-_WHOLE_EVENT: Final = re.compile(r"\be\b(?!\.\w)")
 
 
 def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
@@ -42,7 +40,7 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
     """
     manifest, source = replay.manifest, replay.driver.source
     declared, undeclared = _logged(manifest, replay.traces)
-    words = set(re.findall(r"\w+", " ".join(map(without_comments, source.texts.values()))))
+    words = {each.operator for each in source.walk()}
     unread, uncertain = set[EventField](), set[EventField]()
     for kind, name in declared - set(_compared_with_causes(manifest)):
         if manifest.spec is None:
@@ -126,48 +124,55 @@ def _is_mentioned(manifest: Manifest, source: Source, kind: EventKind, name: str
     assert spec is not None
     if kind.name in spec.initial or name in manifest.params:
         return True
-    actions = (formula for step in kind.transition.steps for formula in listed(step.action))
-    own = "\n".join([*actions, *kind.transition.snapshot.values(), *observed.values(), *listed(spec.init)])
-    if re.search(rf"\be\.{name}\b", own):
+    init = source.definitions["TraceFirstState"].body
+    while init.operator == ex.IF:  # the snapshots of all kinds of events precede the initial predicate
+        init = init.operands[2]
+    own = ex.all_of([source.definitions[kind.replay].body, init])
+    selected = [
+        each.operands[1].name for each in own.walk() if each.operator == ex.SELECT and is_event(each.operands[0])
+    ]
+    # An observation mentions its field once, and once more to test whether an optional field is present.
+    observations = 1 + kind.sources[name].optional if name in observed else 0
+    if selected.count(name) > observations:
         return True
-    called = "\n".join(source.definitions[each].body for each in source.used_by(re.findall(r"\w+", own)))
-    if not _WHOLE_EVENT.search(own) and not re.search(r"\bTraces\b", f"{own} {called}"):
+    behind = list(source.behind(own))
+    is_passed_whole = sum(map(is_event, own.walk())) > len(selected)
+    if not is_passed_whole and not any(each.operator == "Traces" for each in behind):
         return False
-    return name not in observed or re.search(rf'[."]{name}\b', f"{own} {called}") is not None
+    mentions = sum(each.kind in (Kind.FIELD, Kind.STRING) and each.name == name for each in behind)
+    return name not in observed or mentions > observations
 
 
 def _compared_variables(manifest: Manifest, source: Source, fields: Collection[EventField]) -> set[str]:
-    """Return the TLA+ names that an equation compares with one of these fields, and all names that they use in turn."""
-    names: set[str] = set()
+    """Return the variables that an equation compares with one of these fields, directly or through definitions."""
+    compared = []
     for kind in {kind for kind, _ in fields}:
-        prefix = r"\b(?:e|traceEvent)\." if manifest.spec else rf"\b{kind}_"
-        field = re.compile(rf"{prefix}(?:{'|'.join(name for own, name in fields if own == kind)})\b")
-        used = (source.definitions[name] for name in source.used_by([manifest.kinds[kind].replay]))
-        for formula in (definition.body for definition in used if field.search(definition.body)):
-            for left, right in _comparisons(formula):
-                if field.search(left):
-                    names.update(_free_names(right))
-                elif field.search(right) and not re.fullmatch(r"\w+'", left):  # not an assignment
-                    names.update(_free_names(left))
-    return names.union(*(_free_names(source.definitions[name].body) for name in source.used_by(names)))
+        names = {name if manifest.spec else f"{kind}_{name}" for own, name in fields if own == kind}
+        for used in source.used_by([manifest.kinds[kind].replay]):
+            for left, right in _equations(source.definitions[used].body):
+                is_assignment = left.operator == ex.PRIME and not left.operands[0].operands
+                if not names.isdisjoint(_fields_in(manifest, left)):
+                    compared.append(right)
+                elif not is_assignment and not names.isdisjoint(_fields_in(manifest, right)):
+                    compared.append(left)
+    return set(source.variables_behind(*compared))
 
 
-def _comparisons(formula: str) -> Iterator[tuple[str, str]]:
-    match outermost(formula):
-        case Junction(_, parts):
+def _fields_in(manifest: Manifest, value: Expression) -> set[str]:
+    """Return the event's fields that an expression selects or, for a hand-written module, the decoders it may call."""
+    if manifest.spec is None:
+        return value.names(Kind.DEFINITION)
+    selected = (each.operands for each in value.walk() if each.operator == ex.SELECT)
+    return {name.name for record, name in selected if ex.spelling(record.name) in ("e", "traceEvent")}
+
+
+def _equations(formula: Expression) -> Iterator[tuple[Expression, ...]]:
+    match formula.operator, formula.operands:
+        case (ex.AND | ex.OR | ex.EXISTS | ex.LET, (*parts,)) | (ex.IF | "=>", (_, *parts)):
             for part in parts:
-                yield from _comparisons(part)
-        case Exists(_, body) | Let(_, body):
-            yield from _comparisons(body)
-        case If(_, then, otherwise):
-            yield from (*_comparisons(then), *_comparisons(otherwise or ""))
-        case _:
-            if (compared := tla_source.comparison(formula)) and compared[1] == "=":
-                yield compared[0], compared[2]
-
-
-def _free_names(formula: str) -> set[str]:
-    return set(tla_source.NAME.findall(formula))
+                yield from _equations(part)
+        case "=", sides:
+            yield sides
 
 
 def _names(fields: Collection[EventField], logged: Iterable[EventField]) -> tuple[str, ...]:

@@ -1,6 +1,6 @@
 """Access to verdicts and histories, for the tests of all packages."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +8,8 @@ import msgspec
 
 from checker.history.amberio.operations import ObjectOperation, read_operations
 from checker.operations import HISTORY_FILE, History, write_history
+from checker.tla import tla_source, tlc
+from checker.tla.expression import Expression
 from checker.verdict import RUN, TRACE, Anomaly, RefusedEvent, Verdict, run_check
 
 
@@ -50,3 +52,13 @@ def read_fields(run: Path) -> list[dict[str, Any]]:
 def write_fields(run: Path, operations: Iterable[dict[str, Any]]) -> None:
     """The inverse of `read_fields`. The values are not validated."""
     write_operations(run, (ObjectOperation(**fields) for fields in operations))
+
+
+def parsed(
+    head: str, formulas: Iterable[str], modules: Mapping[str, str] | None = None
+) -> tuple[tla_source.Source, dict[str, Expression]]:
+    """Parse a module that begins with `head`, and return it with the tree of each formula by its text."""
+    names = {text: f"Formula{number}" for number, text in enumerate(formulas)}
+    lines = ["---- MODULE Formulas ----", head, *(f"{name} ==\n{text}" for text, name in names.items()), "===="]
+    source = tla_source.parse(tlc.locate().parser, {**(modules or {}), "Formulas": "\n".join(lines)}, "Formulas")
+    return source, {text: source.definitions[name].body for text, name in names.items()}

@@ -81,8 +81,8 @@ class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     - `specification` is the formula with the initial predicate and the next-state relation, which each step must
       satisfy.
     - `init`, if given, replaces the initial predicate.
-    - `check_next` says whether TLC evaluates the next-state relation. If not, the relation counts as checked only if it
-      follows from the events' formulas.
+    - `check_next` says whether TLC evaluates the next-state relation. If not, TLC evaluates only the conditions under
+      which the events' formulas imply the relation, and the relation counts as checked if those can be derived.
     - `model_values` lists the strings that stand for TLC's model values of the same names.
     - `observe` maps a field of events to the expression that the field must equal.
     - `initial` lists the kinds of events that describe the initial state. At the start of a node's trace, such events

@@ -22,14 +22,14 @@ from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.replay.probe import verbatim
 from checker.scope import counted
-from checker.tla import temporal, tla_source, tlc_config
+from checker.tla import expression as ex
+from checker.tla import temporal, tlc_config
+from checker.tla.actions import named_actions
+from checker.tla.expression import Kind, Level
 from checker.tla.literals import CORRUPTION, INTEGER_MAX, as_json
-from checker.tla.sany import Level
-from checker.tla.tla_formula import OR, Exists, Junction, one_line, outermost
-from checker.tla.tla_source import Source
 from checker.tla.tla_value import Set, parse
 from checker.trace_module.log import Log, fields_of, kind_field, kind_of
-from checker.trace_module.module import TraceModule, variables_behind
+from checker.trace_module.module import TraceModule
 from checker.trace_module.search import NOTES, POSITION, Additions, Outcome, outcome_of, run_tlc, search
 from checker.verdict import Anomaly, Check
 
@@ -70,14 +70,16 @@ def spec_formulas(module: TraceModule, given: str | None) -> temporal.Specificat
     Raises:
         CannotCheck: There is no such formula.
     """
-    source, position = module.source, set(variables_behind(module.source, module.position))
-    of_instances = [name for name in source.levels if name.endswith(("!Spec", "!Next"))]
+    source, position = module.source, set(module.position_variables)
+    of_instances = [name for name in source.levels if name.endswith(("!Spec", "!Next")) and "(" not in name]
     for name in [given] if given else ["Spec", "Next", *module.properties, *of_instances]:
-        found = temporal.split(source, name) if source.levels.get(name) == Level.TEMPORAL else None
+        found = temporal.split(source, source.named(name)) if source.levels.get(name) == Level.TEMPORAL else None
         if source.levels.get(name) == Level.ACTION:
             init = name.removesuffix("Next") + "Init"
-            found = temporal.Specification([init] if init in source.levels else [], name, ())
-        if found and (given or position.isdisjoint(variables_behind(source, str(found.next)))):
+            found = temporal.Specification(
+                [source.named(init)] if init in source.levels else [], source.named(name), ()
+            )
+        if found and found.next and (given or position.isdisjoint(source.variables_behind(found.next))):
             return found
     problem = f"--next is {given!r}, which is no" if given else f"{module.name} has no obvious"
     raise CannotCheck(f"{problem} next-state relation of the spec; name the one without the position with --next")
@@ -125,7 +127,7 @@ class Audit:
         fields = sorted({(kind_of(each, kind_path), path) for each in records for path, _ in fields_of(each)})
         self.notify("auditing the fields that the module never names")
         # One run usually confirms all of these. It cannot be left out, because a module may compare whole records.
-        words = set(re.findall(r"\w+", self.module.text))
+        words = {each.name for each in self.module.source.walk() if each.kind in (Kind.FIELD, Kind.STRING)}
         unnamed = {each for each in fields if not words.issuperset(re.findall(r"\w+", each[1]))}
         is_confirmed = not self._is_noticed(_corruptions(unnamed, kind_path))
         changes: dict[tuple[str, str], list[Change]] = {}
@@ -177,11 +179,12 @@ class Audit:
         """Find the actions that the accepted behaviours do not take, and their steps outside the spec."""
         self.notify("comparing the steps with the spec")
         source = self.module.source
-        used = source.used_by(re.findall(r"\w+(?:!\w+)*", " ".join([*self.spec.init, str(self.spec.next)])))
+        assert self.spec.next is not None
+        used = source.definitions.keys() & {each.operator for each in source.behind(*self.spec.init, self.spec.next)}
         for name in sorted(used.intersection(tlc_config.assignments(self.module.config))):
             if source.levels[name] > Level.CONSTANT:
                 self._gaps[f"override {name}"] = ""
-        actions = list(_actions(source, str(self.spec.next)))
+        actions = [(each.name, source.printer.text(each.closed)) for each in named_actions(source, self.spec.next)]
         logs, taken = [log for log, _ in self.accepted], set()
         try:
             outcomes = list(self.pool.map(partial(self._noted_path, [text for _, text in actions]), logs))
@@ -204,9 +207,12 @@ class Audit:
 
         Its notes are the numbers of the actions taken, minus the position of each other step, and 0 for a wrong start.
         """
-        variables = self.spec.subscript or f"<<{', '.join(variables_behind(self.module.source, str(self.spec.next)))}>>"
+        source = self.module.source
+        assert self.spec.next is not None
+        mentioned = ex.built_in(ex.TUPLE, *map(source.named, source.variables_behind(self.spec.next)))
+        variables = source.printer.operand(self.spec.subscript or mentioned)
         taken = " \\cup ".join(f"(IF {verbatim(text)} THEN {{{n}}} ELSE {{}})" for n, text in enumerate(actions, 1))
-        init = " /\\ ".join(map(verbatim, self.spec.init)) or "TRUE"
+        init = source.printer.text(ex.all_of(self.spec.init))
         additions = Additions(
             definitions=f"Taken__ == {taken}\nIsAllowed__ == (UNCHANGED {variables}) \\/ Taken__ # {{}}",
             first_notes=f"(IF {init} THEN {{}} ELSE {{0}})",
@@ -228,30 +234,6 @@ def _event(outcome: Outcome, position: int) -> object:
 
 def _notes(outcome: Outcome) -> Sequence[int]:
     return cast(Sequence[int], cast(Set, parse(outcome.notes)).members)
-
-
-def _actions(
-    source: Source, formula: str, prefix: str = "", inside: frozenset[str] = frozenset()
-) -> Iterator[tuple[str, str]]:
-    """Yield the name and the closed formula of each action of a next-state relation.
-
-    `prefix` has the enclosing quantifiers and guards, and `inside` the bound names and the enclosing definitions.
-    """
-    name, arguments = tla_source.call(formula) or (one_line(formula), [])
-    match outermost(formula):
-        case Junction(operator, parts) if operator == OR:
-            for part in parts:
-                yield from _actions(source, part, prefix, inside)
-        case Junction(_, (*guards, last)) if not any(map(source.is_action, guards)):
-            yield from _actions(source, last, prefix + "".join(f"{verbatim(each)} /\\ " for each in guards), inside)
-        case Exists(bounds, body):
-            bound = "".join(f"\\E {each} \\in {verbatim(members)} : " for each, members in bounds)
-            yield from _actions(source, body, prefix + bound, inside.union(dict(bounds)))
-        case _ if source.is_action(formula):
-            called = name not in inside and temporal.expanded(source, name, arguments, inside.difference(source.levels))
-            inner = list(_actions(source, called, prefix, inside | {name})) if called else []
-            is_group = (len(inner) > 1 or not inside) and any(each in source.levels for each, _ in inner)
-            yield from inner if is_group else [(name, prefix + verbatim(formula))]
 
 
 def _has_kind(kind: str, kind_path: str, record: Any) -> bool:

@@ -6,23 +6,22 @@ Json and IOUtils gets substitutes, in which the content of each file and the env
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from checker.errors import CannotCheck
-from checker.tla import tla_source
-from checker.tla.libraries import module_texts, without_comments, write_modules
+from checker.tla import expression as ex
+from checker.tla.expression import Expression, Kind, canonical
+from checker.tla.libraries import module_texts, write_modules
 from checker.tla.literals import literal
-from checker.tla.tla_formula import one_line
 from checker.tla.tla_source import Source
 from checker.tla.tlc import Tool
 from checker.trace_module.log import Log, placeholder_fields, read_json
 
 LOG_FILE: Final = "log.json"
-_READ: Final = re.compile(r"\b(nd)?JsonDeserialize\s*\((?![^()]*\)\s*==)")
-_EXIT: Final = re.compile(r'TLCSet\s*\(\s*"exit"\s*,\s*TRUE\s*\)')
-_CONFIG: Final = re.compile(r'TLCGet\s*\(\s*"config"\s*\)')
+_HAS_LINES: Final = {"ndJsonDeserialize": True, "JsonDeserialize": False}
+_LOCAL: Final = re.compile(r'("(?:[^"\\\n]|\\.)*")|\bLOCAL(?=\s+(?!INSTANCE)\w)')
 _CONFIG_VALUE: Final = '[mode |-> "bfs", worker |-> 1]'
 """The result of `TLCGet("config")` for a TLC that lacks it. A current TLC also says "bfs" for a depth-first search."""
 
@@ -30,29 +29,28 @@ _CONFIG_VALUE: Final = '[mode |-> "bfs", worker |-> 1]'
 class Read(NamedTuple):
     """A place where a module reads a JSON file.
 
-    `has_lines` is true for ndJsonDeserialize and false for JsonDeserialize. `span` locates the call's argument.
+    `has_lines` is true for ndJsonDeserialize and false for JsonDeserialize.
     """
 
     has_lines: bool
-    argument: str
-    span: slice
+    argument: Expression
 
 
-def reads_in(text: str) -> Iterator[Read]:
-    """Yield the calls that read JSON in TLA+ text without comments."""
-    for found in _READ.finditer(text):
-        depth = 1
-        for offset, token in tla_source.tokens(text[found.end() :]):
-            if not (depth := depth + (token == "(") - (token == ")")):
-                span = slice(found.end(), found.end() + offset)
-                yield Read(bool(found[1]), one_line(text[span]), span)
-                break
+def reads_in(expressions: Iterable[Expression]) -> list[Read]:
+    """Return those of the expressions that are calls which read JSON."""
+    calls = ((ex.spelling(each.operator), each.operands) for each in expressions)
+    return [Read(_HAS_LINES[name], operands[0]) for name, operands in calls if name in _HAS_LINES and operands]
 
 
-def text_behind(source: Source, formula: str) -> str:
-    """Return a formula together with the bodies of all definitions that it uses, at any depth."""
-    used = source.used_by(re.findall(r"\w+(?:!\w+)*", formula))
-    return "\n".join([formula, *(source.definitions[name].body for name in sorted(used))])
+def strings_in(expressions: Iterable[Expression]) -> set[str]:
+    """Return the values of those of the expressions that are string literals."""
+    return {each.name for each in expressions if each.kind == Kind.STRING}
+
+
+def register_of(call: Expression, operator: str) -> str | None:
+    """Return "exit" for `TLCSet("exit", ...)`, and so on, if the expression is such a call of `operator`."""
+    is_named = ex.spelling(call.operator) == operator and call.operands and call.operands[0].kind == Kind.STRING
+    return call.operands[0].name if is_named else None
 
 
 def substitutes(
@@ -93,23 +91,21 @@ class Inputs:
         CannotCheck: The events come from several files.
     """
 
-    def __init__(self, tool: Tool, libraries: Sequence[Path], source: Source, file: Path, events: str) -> None:
+    def __init__(self, tool: Tool, libraries: Sequence[Path], source: Source, file: Path, events: Expression) -> None:
         self.tool = tool
         self.libraries = libraries
         self._source = source
         self._folder = file.parent
         self._others: dict[Path, bool] = {}
         """Whether each further file has one value on each line, by its absolute path."""
-        texts = {name: without_comments(text[max(text.find("----"), 0) :]) for name, text in source.texts.items()}
-        texts[file.stem] = re.sub(r"\bLOCAL(?=\s+(?!INSTANCE)\w)", "     ", texts[file.stem])  # the search extends it
-        self._environment = _variables_in(" ".join(texts.values()))
+        self._environment = _variables_in(source.walk())
         of_log = self._reads_of_log(events)
         self.has_lines = of_log[0].has_lines
         """Whether a log has one record on each line, instead of being one JSON document."""
-        self._log_arguments = {each.argument for each in of_log}
-        self._texts = {
-            name: source.texts[name].partition("----")[0] + self._adapted(text) for name, text in texts.items()
-        }
+        self._log_arguments = {canonical(each.argument) for each in of_log}
+        self._texts = self._adapted()
+        # The search extends the module, and must see all its definitions.
+        self._texts[file.stem] = _LOCAL.sub(lambda found: found[1] or "     ", self._texts[file.stem])
 
     def write(self, log: Log, folder: Path) -> None:
         """Write the modules and the log into an empty folder. Raises CannotCheck if TLC could not read a file."""
@@ -124,44 +120,61 @@ class Inputs:
         write_modules(self._texts | substitutes(self.tool, self.libraries, files, self._environment), folder)
         (folder / LOG_FILE).write_text(log.text, encoding="utf-8")
 
-    def _reads_of_log(self, events: str) -> list[Read]:
+    def _reads_of_log(self, events: Expression) -> list[Read]:
         """Return the calls that read the log. Several are alternatives, such as the branches of one IF."""
-        definitions = self._source.definitions
-        bodies = [definitions[name].body for name in sorted(self._source.used_by(re.findall(r"\w+", events)))]
-        reading = [body for body in bodies if any(reads_in(body))]
-        reads = [each for body in reading for each in reads_in(body)]
-        arguments = sorted({each.argument for each in reads})
-        are_branches = len(reading) == 1 and len(re.findall(r"\bELSE\b", reading[0])) >= len(reads) - 1
+        source, name = self._source, self._source.text(events)
+        used = source.used_by(each.operator for each in events.walk())
+        bodies = (source.definitions[each].body for each in sorted(used))
+        reading = [body for body in bodies if reads_in(body.walk())]
+        inside = [each for body in reading for each in body.walk()]
+        reads = reads_in(inside)
+        arguments = sorted({source.text(each.argument) for each in reads})
+        are_branches = len(reading) == 1 and sum(each.operator == ex.IF for each in inside) >= len(reads) - 1
         if len(arguments) > 1 and not are_branches:
-            raise CannotCheck(f"{events} depends on several files ({', '.join(arguments)}); merge them into one log")
-        names = set(filter(str.isidentifier, tla_source.NAME.findall(" ".join(arguments))))
-        defined = {*self._source.levels, *self._source.constants, *re.findall(r"(\w+)\s*==", " ".join(reading))}
-        if bound := names - defined - {"IF", "THEN", "ELSE", "DOMAIN", "CASE", "OTHER"}:
-            raise CannotCheck(f"the name of the log depends on {min(bound)}; let {events} read one file directly")
+            raise CannotCheck(f"{name} depends on several files ({', '.join(arguments)}); merge them into one log")
+        defined = {definition.name for each in inside for definition in each.definitions}
+        if bound := {ex.spelling(free) for each in reads for free in each.argument.free_names - defined}:
+            raise CannotCheck(f"the name of the log depends on {min(bound)}; let {name} read one file directly")
         return reads
 
-    def _adapted(self, text: str) -> str:
-        for read in reversed(list(reads_in(text))):
-            argument = literal(LOG_FILE) if read.argument in self._log_arguments else self._located(read)
-            padding = re.sub(r"\S", " ", text[read.span])  # TLC's messages keep their line numbers
-            padding = padding if "\n" in padding else padding[len(argument) :]
-            text = text[: read.span.start] + argument + padding + text[read.span.stop :]
-        text = _EXIT.sub(lambda found: "TRUE" + re.sub(r"\S", " ", found[0][4:]), text)  # the search ends itself
-        return _CONFIG.sub(_CONFIG_VALUE, text) if self.tool.features.missing_modules else text
+    def _adapted(self) -> dict[str, str]:
+        """Return the text of each module with the replacements made. TLC's messages keep their line numbers."""
+        texts = dict(self._source.texts)
+        edits = {old.span: new for old, new in self._replacements() if old.span}
+        places = {span: self._source.offsets(span) for span in sorted(edits, reverse=True) if span.module in texts}
+        for span, place in places.items():
+            if any(o.module == span.module and p.start < place.start < p.stop for o, p in places.items()):
+                continue  # it is inside another replacement
+            text, new = texts[span.module], edits[span]
+            padding = re.sub(r"\S", " ", text[place])
+            padding = padding if "\n" in padding else padding[len(new) :]
+            texts[span.module] = text[: place.start] + new + padding + text[place.stop :]
+        return texts
+
+    def _replacements(self) -> Iterator[tuple[Expression, str]]:
+        for read in reads_in(self._source.walk()):
+            is_log = canonical(read.argument) in self._log_arguments
+            yield read.argument, literal(LOG_FILE) if is_log else self._located(read)
+        for each in self._source.walk():
+            if register_of(each, "TLCSet") == "exit" and each.operands[1].operator == "TRUE":
+                yield each, "TRUE"  # the search ends itself
+            elif register_of(each, "TLCGet") == "config" and self.tool.features.missing_modules:
+                yield each, _CONFIG_VALUE
 
     def _located(self, read: Read) -> str:
         """Return an argument that names the same file from TLC's scratch directory."""
-        text, paths = text_behind(self._source, read.argument), {}
-        for name in (*re.findall(r'"([^"\\]+)"', text), *_variables_in(text).values()):
+        behind, paths = list(self._source.behind(read.argument)), {}
+        for name in (*sorted(strings_in(behind)), *_variables_in(behind).values()):
             if path := next(filter(os.path.isfile, (Path(name), self._folder / name)), None):
                 self._others[path.resolve()], paths[name] = read.has_lines, str(path.resolve())
-        cases = "".join(f"IF ({read.argument}) = {literal(name)} THEN {literal(paths[name])} ELSE " for name in paths)
-        return f"{cases}({read.argument})"
+        argument = self._source.quoted(read.argument.span) if read.argument.span else ""
+        cases = "".join(f"IF ({argument}) = {literal(name)} THEN {literal(paths[name])} ELSE " for name in paths)
+        return f"{cases}({argument})"
 
 
-def _variables_in(text: str) -> dict[str, str]:
-    """Return the environment variables that TLA+ text may read."""
-    names = re.findall(r'(?:IOEnv\s*\.|")(\w+)', text)
+def _variables_in(expressions: Iterable[Expression]) -> dict[str, str]:
+    """Return the environment variables that these expressions may name."""
+    names = (each.name for each in expressions if each.kind in (Kind.STRING, Kind.FIELD))
     return {name: os.environ[name] for name in names if name in os.environ}
 
 

@@ -5,7 +5,6 @@ consume the event that came closest.
 """
 
 import json
-import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -13,12 +12,15 @@ from typing import Any, Final
 from checker.replay import probe
 from checker.replay.evaluate import Evaluated
 from checker.replay.explain import CAUSES_MAX, NOT_A_STEP, condition_lines, titled
+from checker.tla import expression as ex
 from checker.tla import tla_source, tla_value
+from checker.tla.expression import Expression, Kind, canonical
 from checker.tla.literals import as_json
+from checker.tla.printer import Printer
 from checker.tla.tla_value import Value, differences, parse
-from checker.trace_module.inputs import text_behind
+from checker.trace_module.inputs import reads_in, strings_in
 from checker.trace_module.log import Log, fields_of, kind_field, kind_of
-from checker.trace_module.module import TraceModule, variables_behind
+from checker.trace_module.module import TraceModule
 from checker.trace_module.search import POSITION, REGISTER, Additions, Outcome, run_tlc
 from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
 
@@ -35,9 +37,7 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
     events = {at: as_json(parse(text)) for at, text in outcome.events.items() if at <= position}
     kind, line = kind_of(events.get(position, {}), field), _lines(log, events).get(position, 0)
     if outcome.broken:
-        watched = {*variables_behind(module.source, outcome.broken)} & {
-            *variables_behind(module.source, module.position)
-        }
+        watched = {*module.source.variables_behind(module.source.named(outcome.broken))} & {*module.position_variables}
         note = _INVERTED if watched and position >= outcome.length else ""
         found = Evaluated(state=dict(outcome.state), note=note, reason=f"{outcome.broken} is violated")
     elif outcome.mismatch:
@@ -72,8 +72,9 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
 class _PlainValues:
     """A `probe.Presenter` that shows values as they are, because no manifest has encoded them."""
 
-    def __init__(self, variables: Sequence[str]) -> None:
-        self.state_probes = {name: name for name in variables}
+    def __init__(self, source: tla_source.Source) -> None:
+        self._source = source
+        self.state_probes = {name: name for name in source.variables}
 
     def state(self, values: Mapping[str, Value]) -> tuple[dict[str, str], list[str]]:
         return {name: self.show(name, value) for name, value in values.items()}, []
@@ -81,10 +82,11 @@ class _PlainValues:
     def show(self, name: str, value: Value) -> str:
         return tla_value.show(value, None, _undecoded)
 
-    def false_conjunct(self, text: str, sides: Sequence[Value], of: str) -> Conjunct:
-        if (compared := tla_source.comparison(text)) is None or len(sides) != 2:
+    def false_conjunct(self, formula: Expression, sides: Sequence[Value], of: str) -> Conjunct:
+        text = self._source.text(formula)
+        if len(sides) != 2:
             return Conjunct(text, False, of=of)
-        found = differences(sides[0], compared[1], sides[1], None, _undecoded)
+        found = differences(sides[0], formula.name, sides[1], None, _undecoded)
         return Conjunct(text, False, self.show("", sides[0]), self.show("", sides[1]), of, found)
 
 
@@ -93,36 +95,39 @@ class _EventCopy(probe.InstrumentedCopy):
 
     def __init__(self, module: TraceModule, kind: str, others: Collection[str], *, is_thorough: bool) -> None:
         super().__init__(module.source, frozenset(), is_thorough=is_thorough)
-        variables = "|".join(variables_behind(module.source, module.position))
-        self._advances = re.compile(rf"\b({variables})'(?!\s*=\s*\1\b\s*[^\s+])")
+        self._position = set(module.position_variables)
         self._kind, self._others = kind, others
 
-    def worth_showing(self, disjuncts: Sequence[str]) -> Sequence[str]:
-        texts = {each: self._action_text(each) for each in disjuncts}
-        consuming = [each for each in disjuncts if self._advances.search(texts[each])] or disjuncts
-        own = [each for each in consuming if f'"{self._kind}"' in texts[each]]
-        is_dispatch = any(f'"{other}"' in texts[each] for each in {*consuming} - {*own} for other in self._others)
+    def worth_showing(self, disjuncts: Sequence[Expression]) -> Sequence[Expression]:
+        behind = {each: self._behind(each) for each in disjuncts}
+        consuming = [each for each in disjuncts if self._advances(behind[each])] or disjuncts
+        own = [each for each in consuming if self._kind in strings_in(behind[each])]
+        is_dispatch = any(strings_in(behind[each]).intersection(self._others) for each in {*consuming} - {*own})
         return own if own and is_dispatch else consuming
 
-    def _action_text(self, formula: str) -> str:
-        """Return the text behind a formula, without the constants that the module derives from the whole log."""
-        names = self.source.used_by(re.findall(r"\w+(?:!\w+)*", formula))
-        own = (
-            each for each in names if self.source.levels[each] or "Deserialize" not in text_behind(self.source, each)
-        )
-        return "\n".join([formula, *(self.source.definitions[each].body for each in own), "."])
+    def _behind(self, formula: Expression) -> list[Expression]:
+        """Return the expressions behind a formula, without the constants that the module derives from the whole log."""
+        bodies = (self.source.definitions[each].body for each in self.source.used_by(formula.names(Kind.DEFINITION)))
+        own = (body for body in bodies if body.level or not reads_in(self.source.behind(body)))
+        return [each for body in (formula, *own) for each in body.walk()]
 
-    def _scores(self, conjuncts: Sequence[str]) -> Iterator[str]:
+    def _advances(self, expressions: Sequence[Expression]) -> bool:
+        """Return whether a variable `i` of the position is primed anywhere but in `i' = i`."""
+        primed = {each for each in expressions if each.operator == ex.PRIME and each.operands[0].name in self._position}
+        equations = (each.operands for each in expressions if each.operator == "=" and each.operands[0] in primed)
+        return bool(primed - {left for left, right in equations if canonical(left.operands[0]) == canonical(right)})
+
+    def _scores(self, conjuncts: Sequence[Expression], printer: Printer) -> Iterator[str]:
         return iter(())  # the fields of an event exist only if the conjunct about its kind has held
 
 
 def _nearest_attempt(
     module: TraceModule, log: Log, position: int, kind: str, others: Collection[str], timeout_s: float | None
 ) -> Evaluated:
-    presenter = _PlainValues(module.source.variables)
+    presenter = _PlainValues(module.source)
     for is_thorough in (True, False):  # see `probe.probe`
         copy = _EventCopy(module, kind, others, is_thorough=is_thorough)
-        consumes = f"({copy.formula(module.next)} /\\ ({module.position})' > {position})"
+        consumes = f"({copy.formula(module.next, module.source.printer)} /\\ ({module.position})' > {position})"
         # From the highest position on, the register also counts the states at that position.
         count = f"TLCGet({REGISTER})"
         counts = f'TLCSet({REGISTER}, {count} + 1) /\\ ({count} >= {position + STATES_MAX} => TLCSet("exit", TRUE))'

@@ -15,14 +15,13 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.replay.probe import verbatim
 from checker.tla import counterexample, tlc_config
 from checker.tla.literals import literal
 from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
 from checker.tla.tlc import TEMPORAL, TlcResult
 from checker.trace_module.log import Log, fields_of, require_no_placeholder
-from checker.trace_module.module import TraceModule, variables_behind
+from checker.trace_module.module import TraceModule
 
 MODULE: Final = "TraceSearch__"
 POSITION: Final = "position__"
@@ -99,7 +98,7 @@ class Outcome:
 
 def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: Additions) -> TlcResult:
     """Run the search, and return TLC's result. Raises CannotCheck if TLC cannot be started."""
-    of_position = variables_behind(module.source, module.position)
+    operand = module.source.printer.operand
     text = _TEMPLATE.format(
         print_start=_START.print(POSITION, "Length__"),
         print_reached=_REACHED.print(POSITION, f"{module.events}[{POSITION}]"),
@@ -107,15 +106,15 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
         module=MODULE,
         register=REGISTER,
         name=module.name,
-        goal=" /\\ ".join(map(verbatim, module.goals)) or "TRUE",
+        goal=" /\\ ".join(map(operand, module.goals)) or "TRUE",
         events=module.events,
         position=module.position,
-        init=" /\\ ".join(map(verbatim, module.init)),
-        next=verbatim(module.next),
-        others=", ".join(each for each in module.source.variables if each not in of_position),
+        init=" /\\ ".join(map(operand, module.init)),
+        next=operand(module.next),
+        others=", ".join(each for each in module.source.variables if each not in module.position_variables),
         has_only_names=literal(all(len(list(fields_of(each))) == 1 and each for each in log.records)),
         view=", ".join(tlc_config.names(module.config, "VIEW") or module.source.variables),
-        properties="\n".join(f"{name} == {verbatim(text)}" for name, (_, text) in _properties(module).items()),
+        properties="\n".join(f"{name} == {text}" for name, (_, text) in _properties(module).items()),
         **vars(additions),
     )
     config = tlc_config.without(module.config, "VIEW") + "INIT Init__\nNEXT Next__\nVIEW View__\n"
@@ -174,5 +173,5 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
 
 def _properties(module: TraceModule) -> dict[str, tuple[str, str]]:
     """Return the name of the PROPERTY and the text of each safety formula, by the name of a generated definition."""
-    formulas = ((name, text) for name, texts in module.properties.items() for text in texts)
+    formulas = ((name, module.source.printer.text(each)) for name, own in module.properties.items() for each in own)
     return {f"Property{number}__": formula for number, formula in enumerate(formulas)}

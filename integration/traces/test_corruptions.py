@@ -14,9 +14,12 @@ from pathlib import Path
 
 import pytest
 
+from checker.replay.driver import source_of
 from checker.replay.explain import NOT_A_STEP
+from checker.resources import specs
 from checker.tests.support import event_of, refusals_of
-from checker.tla.tla_source import comparison, for_all
+from checker.tla.expression import COMPARISONS, FOR_ALL
+from checker.trace import manifest as manifests
 from checker.trace.load import load
 from checker.trace.order import linear_extension
 from checker.verdict import Anomaly, Verdict
@@ -140,15 +143,19 @@ def test_every_corruption_breaks_the_rule_that_it_must_break(checked: CheckedCor
 
 
 def test_every_refusal_by_the_replay_names_the_false_condition_with_both_sides(checked: CheckedCorpus) -> None:
+    spec = source_of(manifests.read(specs() / "register/manifest.toml"))
+    comparisons = {
+        spec.text(each)
+        for each in spec.walk()
+        if (each.operands[0] if each.operator == FOR_ALL and len(each.binds) == 1 else each).operator in COMPARISONS
+    }
     wrong, counted = [], Counter[str]()
     for corruption, refusal in checked.refusals():
         false = [conjunct for conjunct in event_of(refusal).conjuncts if conjunct.holds is False]
         if refusal.name == NOT_A_STEP and not false:
             wrong.append(f"{corruption.name}: no false condition is named")
         for conjunct in false:
-            quantified = for_all(conjunct.text)
-            compares = comparison(quantified[2] if quantified else conjunct.text) is not None
-            if compares and not (
+            if conjunct.text in comparisons and not (
                 conjunct.left and conjunct.right and "-> FALSE  " + conjunct.text in refusal.explanation
             ):
                 wrong.append(f"{corruption.name}: {conjunct.text} without its sides")

@@ -17,7 +17,7 @@ from checker.modelcheck.model import BoundedModel, read_suites
 from checker.replay.driver import driver_of
 from checker.replay.obligations import replaced_definitions
 from checker.tla import temporal, tla_source, tlc, tlc_config
-from checker.tla.implication import free_actions
+from checker.tla.actions import free_actions
 from checker.trace import manifest as manifests
 
 pytestmark = pytest.mark.gate
@@ -76,8 +76,9 @@ def specifications_without_a_model_of_steps() -> Iterator[tuple[str, str]]:
 @pytest.mark.parametrize(("name", "specification"), list(specifications_without_a_model_of_steps()))
 def test_each_action_of_the_specification_is_part_of_a_gate_model(name: str, specification: str) -> None:
     source = driver_of(manifests.read(SPECS / name)).source
-    step = (temporal.specification(source, specification).next or "").strip()
-    actions = {each for each in source.used_by([step]) - {step} if source.is_action(each)}
+    step = temporal.specification(source, source.named(specification)).next
+    names = {step.name} if step else set()
+    actions = {each for each in source.used_by(names) - names if source.definitions[each].body.is_action}
     assert actions - modelled(source) == set()
 
 
@@ -112,7 +113,7 @@ def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all
         ("register/PathTrace.cfg", "RecentMax = 16", "RecentMax = 16 ReadQuorum = 1", "the same definitions"),
         ("membership/MembershipTrace.tla", "/\\ Drop(Drop_node(e))", "/\\ head' = <<>>", "may change movingVars"),
         ("membership/MovingRegister.tla", "first, b : Mov", "first, b \\in {} : Mov", "may begin without Init"),
-        ("volume/VolumeSteps.tla", "\\E r : BeginRead(r)", "BeginRead(1)", "check_next is false"),
+        ("volume/VolumeSteps.tla", "\\E r : BeginRead(r)", "FALSE", "check_next is false"),
     ],
 )
 def test_an_edit_that_disconnects_a_manifest_from_its_spec_withdraws_the_coverage_claim(

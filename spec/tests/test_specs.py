@@ -87,9 +87,8 @@ def test_every_model_of_tiering_checks_every_invariant() -> None:
 
 
 def test_every_model_of_the_register_checks_every_invariant() -> None:
-    promises = set(
-        tla_source.read(tlc.locate().parser, [SPECS / "register"], "RegisterPromises").definitions["Promises"].conjuncts
-    )
+    source = tla_source.read(tlc.locate().parser, [SPECS / "register"], "RegisterPromises")
+    promises = {each.name for each in source.definitions["Promises"].conjuncts}
     for bounded in REGISTER.models:
         if not bounded.name.startswith(("commute", "listed", "linear", "deep-linear", "progress", "steps", "heads")):
             assert promises | {"TypeOK"} <= set(bounded.invariants), bounded.name

@@ -8,6 +8,7 @@ from typer.testing import CliRunner, Result
 from checker.cli.main import app
 from checker.modelcheck.weakenings import parts, weakened, weakenings
 from checker.tests.conftest import LockRun
+from checker.tests.support import parsed
 from checker.trace import manifest as manifests
 
 pytestmark = pytest.mark.deep
@@ -99,20 +100,21 @@ def test_a_weakened_module_differs_in_that_one_line_only(lock: LockRun) -> None:
         assert changed == [(f"    /\\ {weakening.part}", f"    /\\ {weakening.instead}")]
 
 
-@pytest.mark.parametrize(
-    ("condition", "wanted"),
-    [
-        ("a = b", []),
-        ("a /\\ b", ["a", "b"]),
-        ("x = 0 \\/ (f(a, b) = c /\\ y > x)", ["f(a, b) = c", "y > x"]),
-        ("p => a /\\ \\A r \\in S : b /\\ c", ["a", "\\A r \\in S : b /\\ c", "b", "c"]),
-        ("IF a /\\ b THEN c ELSE \\E x : d /\\ e", ["a", "b", "d", "e"]),
-        ("a /\\ LET x == b /\\ c IN x => d", ["a", "LET x == b /\\ c IN x => d", "b", "c"]),
-        ("(a /\\ b) = (c /\\ d)", ["a", "b", "c", "d"]),
-    ],
-)
+CONDITIONS = [
+    ("a = b", []),
+    ("a /\\ b", ["a", "b"]),
+    ("p = 0 \\/ (f(a, b) = c /\\ d # p)", ["f(a, b) = c", "d # p"]),
+    ("p => a /\\ \\A r \\in S : b /\\ c", ["a", "\\A r \\in S : b /\\ c", "b", "c"]),
+    ("IF a /\\ b THEN c ELSE \\E x : d /\\ e", ["a", "b", "d", "e"]),
+    ("a /\\ LET x == b /\\ c IN x => d", ["a", "LET x == b /\\ c IN x => d", "b", "c"]),
+    ("(a /\\ b) = (c /\\ d)", ["a", "b", "c", "d"]),
+]
+
+
+@pytest.mark.parametrize(("condition", "wanted"), CONDITIONS)
 def test_the_parts_of_a_condition_are_the_operands_of_its_conjunctions(condition: str, wanted: list[str]) -> None:
-    assert [condition[begin:end] for begin, end in sorted(parts(condition))] == wanted
+    source, trees = parsed("CONSTANTS a, b, c, d, e, p, S, f(_, _)", dict(CONDITIONS))
+    assert list(map(source.text, parts(trees[condition]))) == wanted
 
 
 def test_an_undetected_weakening_is_reported_and_must_be_explained(corpus: LockRun) -> None:

@@ -123,7 +123,7 @@ def test_a_failed_comparison_prints_only_the_differences(verdict: Verdict, tmp_p
 def test_a_state_that_violates_an_invariant_refuses_the_run(tmp_path: Path, term: int, expected: int) -> None:
     log = write_log(tmp_path, [line("a", "Boot", term), *raises(50, 53)])
     [refusal] = verify(
-        log, Options(write_manifest(tmp_path, UNSPLIT | {"[spec]": "[spec]\ncheck_next = false"}))
+        log, Options(write_manifest(tmp_path, UNSPLIT | {"MaxTerm = 50": 'MaxTerm = 50, Next = "TRUE"'}))
     ).anomalies
     assert (refusal.name, event_of(refusal).line) == ("invariant", expected) and "Bounded" in refusal.explanation
 

@@ -15,7 +15,7 @@ from checker.replay.driver import driver_of
 from checker.scope import Scope, Unconstrained
 from checker.tests.conftest import LockRun
 from checker.tests.relay_logs import write_log
-from checker.tests.support import event_of, refusals_of
+from checker.tests.support import event_of, parsed, refusals_of
 from checker.tla import temporal, tla_source, tlc
 from checker.trace import manifest as manifests
 from checker.trace.mapping import Field, extract
@@ -72,10 +72,25 @@ def test_an_absent_field_is_not_compared_but_a_null_is(tmp_path: Path) -> None:
 
 
 @pytest.mark.gate
-def test_a_step_outside_next_is_refused_with_the_guard_that_forbids_it(tmp_path: Path) -> None:
-    [refusal] = run_checker(tally(tmp_path), {"n": 1}, {}, {}, {}).anomalies
+@pytest.mark.parametrize("spec", ["", "check_next = false"])
+def test_a_step_outside_next_is_refused_with_the_guard_that_forbids_it(tmp_path: Path, spec: str) -> None:
+    [refusal] = run_checker(tally(tmp_path, spec), {"n": 1}, {}, {}, {}).anomalies
     assert event_of(refusal).line == 4 and "not a step of the spec's Next" in refusal.explanation
     assert [each.text for each in event_of(refusal).conjuncts if not each.holds] == ["n < 3"]
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(("constants", "false"), [("", ["e.n \\in Steps"]), ('constants.Steps = "Nat"', [])])
+@pytest.mark.parametrize("steps", [("e.n", "1"), ("1", "e.n")])
+def test_each_step_of_an_event_must_be_within_bounds_that_the_manifest_can_raise(
+    tmp_path: Path, steps: tuple[str, str], constants: str, false: list[str]
+) -> None:
+    spec = "check_next = false\ndefinitions = 'Steps == {1}'\n"
+    spec += f"specification = 'Init /\\ [][\\E s \\in Steps : Add(s, 0)]_n'\n{constants}"
+    event = "steps = [" + ", ".join(f'{{ action = "Add({each}, 0)" }}' for each in steps) + "]"
+    verdict = run_checker(tally(tmp_path, spec, event, "vary_fields = false"), {"n": 2})
+    assert [each.text for event in verdict.refused_events for each in event.conjuncts if not each.holds] == false
+    assert verdict.status == ("refused" if false else "accepted")
 
 
 @pytest.mark.gate
@@ -117,7 +132,8 @@ def test_a_vector_clock_overrules_the_order_of_lines(tmp_path: Path) -> None:
     [
         ("", [], True),
         ('init = ["Init", "n = 0"]', [], True),
-        ("check_next = false", ["Next"], False),
+        ("check_next = false", [], True),
+        ("check_next = false\nspecification = 'Init /\\ [][Reset]_n'", ["Next"], False),
         ('init = ["n = 2", "sum = 0"]', ["Init"], False),
         ('constants = { Next = "TRUE" }', ["Next", "the definition of Next"], False),
         ('properties = ["Slow", "Ends", "Refines"]', ["Ends", "the liveness part of Refines"], True),
@@ -156,29 +172,27 @@ def test_a_trace_module_written_by_hand_checks_next_only_as_a_property(lock: Loc
     assert driver_of(manifests.read(lock.manifest)).checks.covers_specification == bool(line)
 
 
-@pytest.mark.parametrize(
-    ("formula", "kinds"),
-    [
-        ("Init /\\ Slow", "initial action"),
-        ('[](<<>> # <<"<>">> /\\ CASE n = 0 -> <<>> [] OTHER -> TRUE)', "invariant"),
-        ("Refines", "initial action fairness"),
-        ("[]Ends", "liveness"),
-        ("[](n = 1 => Ends)", "liveness"),
-        ("n = 1 /\\ sum = 1 ~> n = 2", "liveness"),
-        ("Avoids /\\ Stays", "initial invariant fairness action"),
-        ("\\A i \\in 1..n : [](sum # i)", "unrecognised"),
-        ("\\E i \\in 1..2 : Never(i)", "unrecognised"),
-        ("[](n = 1 => [](n > 0))", "unrecognised"),
-        ("[](n = 1) <=> Init", "unrecognised"),
-        ("WF_n(Next) \\land Slow", "unrecognised"),
-        ("Init => T!Spec", "unrecognised"),
-        ("Unknown", "unrecognised"),
-    ],
-)
+KINDS = [
+    ("Init /\\ Slow", "initial action"),
+    ('[](<<>> # <<"<>">> /\\ CASE n = 0 -> <<>> [] OTHER -> TRUE)', "invariant"),
+    ("Refines", "initial action fairness"),
+    ("[]Ends", "liveness"),
+    ("[](n = 1 => Ends)", "liveness"),
+    ("n = 1 /\\ sum = 1 ~> n = 2", "liveness"),
+    ("Avoids /\\ Stays", "initial invariant fairness action"),
+    ("\\A i \\in 1..n : [](sum # i)", "unrecognised"),
+    ("\\E i \\in 1..2 : Never(i)", "unrecognised"),
+    ("[](n = 1 => [](n > 0))", "unrecognised"),
+    ("[](n = 1) <=> Init", "unrecognised"),
+    ("WF_n(Next) \\land Slow", "fairness action"),
+    ("Init => T!Spec", "unrecognised"),
+]
+
+
+@pytest.mark.parametrize(("formula", "kinds"), KINDS)
 def test_only_what_tlc_checks_step_by_step_counts_as_safety(formula: str, kinds: str) -> None:
-    assert [
-        part.kind for part in temporal.parts(tla_source.parse(tlc.locate().parser, TEXTS, "Tally"), formula)
-    ] == kinds.split()
+    source, trees = parsed("EXTENDS Tally", dict(KINDS), TEXTS)
+    assert [part.kind for part in temporal.parts(source, trees[formula])] == kinds.split()
 
 
 def test_tlc_needs_its_liveness_algorithm_for_a_property_that_was_not_rewritten() -> None:

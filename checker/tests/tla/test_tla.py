@@ -6,10 +6,10 @@ import pytest
 
 from checker.errors import CannotCheck
 from checker.replay.driver import source_of
+from checker.tla import expression as ex
 from checker.tla import tla_source as source
 from checker.tla import tlc
-from checker.tla.sany import Level
-from checker.tla.tla_formula import one_line
+from checker.tla.expression import Level
 from checker.tla.tla_value import Function, Set, Text, parse, parse_shape, show
 from checker.trace import manifest as manifests
 
@@ -51,22 +51,23 @@ def test_variables_and_definitions_are_found_in_all_modules_that_extend_each_oth
     sample = read(tmp_path)
     assert sample.variables == ("one", "two", "three", "four")
     assert set(sample.definitions) == {"Plain", "Act", "F", "Same", "Nested", "Elsewhere"}
-    assert sample.definitions["Act"].parameters == ("a", "b")
+    assert tuple(map(ex.spelling, sample.definitions["Act"].parameters)) == ("a", "b")
 
 
 def test_a_flat_list_is_taken_apart_into_the_texts_of_its_conjuncts(tmp_path: Path) -> None:
-    definitions = read(tmp_path).definitions
-    assert definitions["Act"].conjuncts == (
+    sample = read(tmp_path)
+    conjuncts = {name: tuple(map(sample.text, each.conjuncts)) for name, each in sample.definitions.items()}
+    assert conjuncts["Act"] == (
         "a \\in {1, 2}",
         "\\A x \\in b : x > one",
         '"a /\\\\ b" = two \\/ a = 3',
         "one' = a",
         "UNCHANGED <<two, three>>",
     )
-    assert definitions["Same"].conjuncts == ("Plain = e", "Act(F(e, 1), {e})")
-    assert definitions["Nested"].conjuncts == ("\\/ one = 1 \\/ /\\ one = 2 /\\ two = 2", "three = 3")
-    assert definitions["Plain"].conjuncts == ()
-    assert [name for name, each in definitions.items() if each.is_action] == ["Act"]
+    assert conjuncts["Same"] == ("Plain = e", "Act(F(e, 1), {e})")
+    assert conjuncts["Nested"] == ("\\/ one = 1 \\/ /\\ one = 2 /\\ two = 2", "three = 3")
+    assert conjuncts["Plain"] == ()
+    assert [name for name, each in sample.definitions.items() if each.body.has_prime] == ["Act"]
 
 
 AWKWARD = {
@@ -91,17 +92,22 @@ After == 1
 }
 
 
+def printed(read: source.Source) -> dict[str, str]:
+    copyable = (each for name in read.levels if (each := read.copyable(read.named(name))))
+    return {each.name: read.printer.binding(each.parameters).text(each.body) for each in copyable}
+
+
 def test_a_spec_is_read_as_sany_reads_it_whatever_its_layout() -> None:
     read = source.parse(tlc.locate().parser, AWKWARD, "Root")
     assert (read.variables, read.constants) == (("x",), ("N",))
-    assert {name: one_line(each.body) for name, each in read.definitions.items() if name != "Tabs"} == {
-        **{"A": "1", "B": "y + z", "Outer": "LET Inner == 2 Other == 3 IN Inner"},
-        **{"Ok": "x = N", "Step": "Ok /\\ x' = x", "Always": "[]Ok"},
-        **{"I!Ok": "(x + 1) = N", "I!Step": "I!Ok /\\ (x + 1)' = (x + 1)", "I!Always": "[]I!Ok"},
+    assert printed(read) == {
+        **{"A": "1", "B": "y + z", "Outer": "LET Inner == 2 Other == 3 IN Inner", "f": "[i \\in {1} |-> i]"},
+        **{"Ok": "x = N", "Step": "Ok /\\ (x' = x)", "Always": "[]Ok", "P(_)!Ok": "w = N"},
+        **{"I!Ok": "(x + 1) = N", "I!Step": "I!Ok /\\ ((x + 1)' = (x + 1))", "I!Always": "[]I!Ok"},
+        "Tabs": """(x = "(* no comment") /\\ (ENABLED (x' = 2))""",
     }
-    assert read.definitions["Tabs"].body.startswith('        /\\ x = "(* no comment"\n        /\\ ENABLED')
-    formulas = ("f[1] + B(1, 2)", "Tabs", "P(x)!Step", "I!Always", '"Step" = [Step |-> 1].Step')
-    assert list(map(read.level_of_names, formulas)) == [*Level, Level.CONSTANT]
+    assert read.text(read.definitions["B"].body.operands[1]) == "z"
+    assert [read.levels[name] for name in ("f", "Tabs", "P(_)!Step", "I!Always")] == [*Level]
 
 
 SCOPES = {
@@ -123,15 +129,17 @@ Tight == (* 😀 *) TRUE /\v \in {"\"v"}\v""",
 }
 
 
-def test_a_definition_is_kept_only_if_its_text_means_the_same_in_the_root() -> None:
+def test_a_definition_is_printed_only_with_names_that_mean_the_same_in_the_root() -> None:
     texts = {name: f"---- MODULE {name} ----\n{body}\n====" for name, body in SCOPES.items()}
     read = source.parse(tlc.locate().parser, texts, "Root")
-    assert {name: one_line(each.body) for name, each in read.definitions.items()} == {
-        "Hidden": "x' = 7",
-        "Outer": "[][Shown]_x",
-        "I!Tight": r'TRUE /\y \in {"\"v"}\y',
+    assert printed(read).items() >= {
+        ("Hidden", "x' = 7"),
+        ("Outer", "[][Shown]_(x)"),
+        ("I!Infix", r"I!\prec(y, 1)"),
+        ("J!Fields", r"((y => x) /\ y) \in [v : {0}]"),
     }
-    assert read.is_action("Shown") and not read.is_action("I!Infix")
+    assert printed(read).keys().isdisjoint(("Shown", "I!Local"))
+    assert read.variables_behind(read.named("I!Local")) == ["y"], "a tree can be read even if it cannot be printed"
 
 
 @pytest.mark.parametrize(
@@ -150,41 +158,6 @@ def test_an_invalid_spec_is_refused_with_its_line_or_a_remedy(body: str, expecte
         source.parse(tlc.locate().parser, {"Bad": f"---- MODULE Bad ----\n{body}\n====\n"}, "Bad")
 
 
-@pytest.mark.parametrize(
-    ("text", "parts"),
-    [
-        ("a = b", ("a", "=", "b")),
-        ("f[x].y >= Max(a, b)", ("f[x].y", ">=", "Max(a, b)")),
-        ("a \\notin DOMAIN f", ("a", "\\notin", "DOMAIN f")),
-        ("(a = b)", None),
-        ("a = b /\\ c", None),
-        ("a => b = c", None),
-        ("~a = b", None),
-        ("\\A x \\in S : x = 1", None),
-        ("a = [b EXCEPT ![c] = d]", ("a", "=", "[b EXCEPT ![c] = d]")),
-        ("a = b = c", None),
-        ('a = "x = y"', ("a", "=", '"x = y"')),
-        ("F(a, b)", None),
-    ],
-)
-def test_only_a_single_comparison_is_parsed_as_a_comparison(text: str, parts: tuple[str, str, str] | None) -> None:
-    assert source.comparison(text) == parts
-
-
-@pytest.mark.parametrize(
-    ("text", "call"),
-    [
-        ("F(a, G(b, {c, d}))", ("F", ["a", "G(b, {c, d})"])),
-        ("F(a) = G(b)", None),
-        ("F(a) + (b)", None),
-        ("F", None),
-        ("F(<<a, b>>, c)", ("F", ["<<a, b>>", "c"])),
-    ],
-)
-def test_only_a_single_operator_application_is_parsed_as_a_call(text: str, call: tuple[str, list[str]] | None) -> None:
-    assert source.call(text) == call
-
-
 @pytest.mark.parametrize("manifest_file", [SPECS / "register/manifest.toml"], ids=lambda path: path.parent.name)
 def test_every_action_that_replays_is_a_flat_list_with_its_guards_before_its_primes(manifest_file: Path) -> None:
     manifest = manifests.read(manifest_file)
@@ -194,10 +167,10 @@ def test_every_action_that_replays_is_a_flat_list_with_its_guards_before_its_pri
         while waiting:
             definition = read.definitions[waiting.pop()]
             assert definition.conjuncts, f"{definition.name} is not a flat list of conjuncts"
-            primed = [source.has_prime(text) for text in definition.conjuncts]
+            primed = [each.has_prime for each in definition.conjuncts]
             assert primed == sorted(primed), f"{definition.name} has a guard after a prime"
-            calls = [call[0] for call in map(source.call, definition.conjuncts) if call is not None]
-            waiting += [name for name in calls if name in read.definitions and read.definitions[name].is_action]
+            calls = [each.operator for each in definition.conjuncts if each.operands]
+            waiting += [name for name in calls if name in read.definitions and read.definitions[name].body.has_prime]
 
 
 @pytest.mark.parametrize(

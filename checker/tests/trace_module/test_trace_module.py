@@ -111,6 +111,13 @@ def test_only_a_valid_path_to_the_end_counts(tmp_path: Path, body: str, config: 
 
 
 @pytest.mark.deep
+def test_a_refusal_is_explained_although_a_parameter_has_the_name_of_a_later_definition(tmp_path: Path) -> None:
+    body = "Is(Log) == Log > 1\n" + COUNTS + r" /\ Is(x)"
+    [anomaly] = check(tmp_path, module_with(tmp_path, body), values(1), position="i + 0").anomalies
+    assert "FALSE  Log > 1" in anomaly.explanation
+
+
+@pytest.mark.deep
 def test_an_unclear_position_is_asked_for(tmp_path: Path) -> None:
     module = module_with(tmp_path, "At(s, n) == s[n]\n" + COUNTS.replace("Log[i]", "At(Log, i)"))
     assert "--position" in check(tmp_path, module, values(1)).reasons[0]

@@ -32,9 +32,9 @@ MANIFESTS: Final = [
 
 def modules_taken(source: tla_source.Source, steps: Iterable[str]) -> set[str]:
     """Return the modules with an action that these steps take, and those without actions that they use."""
-    with_actions = {each.module for each in source.definitions.values() if source.is_action(each.name)}
+    with_actions = {each.module for each in source.definitions.values() if each.body.is_action}
     used = (source.definitions[name] for name in source.used_by(steps))
-    return {each.module for each in used if source.is_action(each.name) or each.module not in with_actions}
+    return {each.module for each in used if each.body.is_action or each.module not in with_actions}
 
 
 def driven_by(spec: str) -> set[str]:

@@ -1,0 +1,114 @@
+"""Lists the actions of a next-state relation, and the ways in which the relation calls its operators."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from checker.tla import expression as ex
+from checker.tla.expression import Bound, Expression, Kind
+from checker.tla.tla_source import Source
+
+Context = tuple[Bound | Expression, ...]
+"""The existential quantifiers and the guards around a part of a next-state relation, outermost first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Disjunct:
+    """A part of a next-state relation: if `formula` holds within its `context`, then so does the relation.
+
+    `name` is the operator that the formula applies, or else the text of the formula.
+    """
+
+    name: str
+    context: Context
+    formula: Expression
+
+    @property
+    def closed(self) -> Expression:
+        """The formula inside its quantifiers and behind its guards, so that it has no free names."""
+        formula = self.formula
+        for each in reversed(self.context):
+            formula = (
+                ex.built_in(ex.EXISTS, formula, bounds=[each])
+                if isinstance(each, Bound)
+                else ex.all_of([each, formula])
+            )
+        return formula
+
+
+def named_actions(source: Source, relation: Expression) -> list[Disjunct]:
+    r"""Return the actions of a next-state relation, in the order of the text.
+
+    The relation is split at `\/`, inside `\E` and LET, and behind guards. A definition is split too if it is only a
+    group, which means that it has several alternatives, and at least one of them is a named action. For example,
+
+        Next == Tick \/ \E n \in Node : up[n] /\ Serve(n)        Serve(n) == Read(n) \/ Write(n)
+
+    has the actions Tick, Read and Write. `source.printer.text(action.closed)` is TLA+ that holds for the steps of one
+    action, here `\E n \in Node : (up[n] /\ Read(n))`. A name occurs once for each place that calls the action.
+    Alternatives that do not mention the next state, such as FALSE, are left out. Pass `source.without(...)` to keep
+    definitions whole.
+    """
+    return list(_actions(source, relation, (), is_whole=True))
+
+
+def calls(source: Source, relation: Expression) -> Iterator[Disjunct]:
+    r"""Return each call of a definition that implies a next-state relation, including the calls of groups of actions.
+
+    Calls are reached through `\/`, `\E`, IF, LET and definitions, and beside guards and UNCHANGED.
+    """
+    return _calls(source, ex.substituted(relation, {}), ())  # with bound names that no other formula has
+
+
+def free_actions(formula: Expression, *, within_bounds: bool = False, bound: frozenset[str] = frozenset()) -> set[str]:
+    r"""Return the operators that are disjuncts of a formula for all of their arguments, like `\E a, b : Send(a, b)`.
+
+    A quantifier over a set counts only if `within_bounds` is true. `bound` has the names that are already quantified.
+    """
+    operator, parts = formula.operator, formula.operands
+    is_free = operator == ex.EXISTS and (within_bounds or not formula.is_bounded_exists)
+    if is_free or operator == ex.OR or (operator == ex.AND and len(parts) == 1):
+        bound = bound.union(formula.binds)
+        return {name for part in parts for name in free_actions(part, within_bounds=within_bounds, bound=bound)}
+    free = bound.intersection(each.name for each in parts if each.kind == Kind.BOUND)
+    return {operator} if formula.kind == Kind.DEFINITION and len(free) == len(parts) else set()
+
+
+def _actions(source: Source, formula: Expression, context: Context, *, is_whole: bool = False) -> Iterator[Disjunct]:
+    match formula.operator, formula.operands:
+        case ex.OR, parts:
+            for part in parts:
+                yield from _actions(source, part, context)
+        case ex.AND, (*guards, last) if not any(each.is_action for each in guards):
+            yield from _actions(source, last, (*context, *guards), is_whole=is_whole)
+        case ex.EXISTS, (body,):
+            yield from _actions(source, body, (*context, *formula.bounds))
+        case _ if formula.is_action:
+            expanded = source.expanded(formula)
+            inner = list(_actions(source, expanded, context)) if expanded else []
+            is_named = formula.kind == Kind.DEFINITION
+            may_be_group = len(inner) > 1 or is_whole or not is_named
+            if may_be_group and any(each.formula.kind == Kind.DEFINITION for each in inner):
+                yield from inner
+            else:
+                yield Disjunct(formula.name if is_named else source.text(formula), context, formula)
+
+
+def _calls(source: Source, formula: Expression, context: Context) -> Iterator[Disjunct]:
+    match formula.operator, formula.operands:
+        case ex.OR, parts:
+            for part in parts:
+                yield from _calls(source, part, context)
+        case ex.EXISTS, (body,):
+            yield from _calls(source, body, (*context, *formula.bounds))
+        case ex.IF, (condition, then, otherwise):
+            yield from _calls(source, then, (*context, condition))
+            yield from _calls(source, otherwise, (*context, ex.built_in(ex.NOT, condition)))
+        case ex.AND, parts:
+            actions = [each for each in parts if each.is_action and each.operator != ex.UNCHANGED]
+            if len(actions) == 1:
+                yield from _calls(source, actions[0], (*context, *(each for each in parts if each is not actions[0])))
+        case _:
+            if formula.kind == Kind.DEFINITION:
+                yield Disjunct(formula.name, context, formula)
+            if expanded := source.expanded(formula):
+                yield from _calls(source, expanded, context)
