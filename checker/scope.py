@@ -1,12 +1,13 @@
 """The scope of a verdict: which TLC gave it, what was checked, and what was not."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 import msgspec
 from msgspec.structs import force_setattr
 
 LISTED_MAX: Final = 20  # names in one line; the JSON has all
+NAMED_MAX: Final = 4  # actions in the summary
 PROVISIONAL: Final = "provisional: this TLC is known to give wrong results; run `checker tlc install`"
 
 
@@ -80,6 +81,8 @@ class SpecScope(msgspec.Struct, frozen=True):
             checked.
         is_ours: Whether the spec comes with Amberio (see `resources.are_ours`).
         assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.
+        actions: Whether the run has taken each action of the spec, or None where that is not known. It is empty if the
+            actions were not counted, as for a refused run.
     """
 
     name: str
@@ -91,11 +94,23 @@ class SpecScope(msgspec.Struct, frozen=True):
     """The keys of `not_checked` whose reason was given as a `Detail`."""
     is_ours: bool = False
     assumptions: dict[str, str] = {}
+    actions: dict[str, bool | None] = {}
 
     def __post_init__(self) -> None:
         details = (name for name, reason in self.not_checked.items() if isinstance(reason, Detail))
         force_setattr(self, "details", (*self.details, *details))
         force_setattr(self, "not_checked", {name: str(reason) for name, reason in self.not_checked.items()})
+
+    def actions_that(self, were_taken: bool | None) -> list[str]:
+        """Return the actions that were taken, that were not, or, for None, of which that is not known."""
+        return [name for name, is_taken in self.actions.items() if is_taken is were_taken]
+
+    def coverage(self) -> str:
+        """Return a sentence with the number of actions that the run took, and the first few others."""
+        taken = len(self.actions_that(True))
+        text = f'the run took {taken} of the {counted(len(self.actions), "action")} of "{self.name}"'
+        others = {"never taken": self.actions_that(False), "not known": self.actions_that(None)}
+        return "; ".join([text, *(f"{title}: {_listed(names, NAMED_MAX)}" for title, names in others.items() if names)])
 
     def limits(self) -> Iterator[str]:
         """Yield a sentence for each part of the spec that was not checked, except for the details."""
@@ -113,6 +128,8 @@ class SpecScope(msgspec.Struct, frozen=True):
         lists = {
             "checked": _listed(self.checked),
             "not checked": "; ".join(f"{', '.join(names)} ({reason})" for reason, names in by_reason.items()),
+            "actions never taken": ", ".join(self.actions_that(False)),
+            "actions not known to be taken": ", ".join(self.actions_that(None)),
             "unconstrained fields, not read by the replay": _listed(self.unconstrained.unread_fields),
             "unconstrained fields, accepted with other values": _listed(self.unconstrained.ineffective_fields),
             "fields not tried with other values": _listed(self.unconstrained.untested_fields),
@@ -156,6 +173,22 @@ class Scope(msgspec.Struct, frozen=True):
         """Yield a sentence for each gap in what TLC has checked. Only `lines` lists unconstrained fields."""
         yield from (limit for spec in self.specs for limit in spec.limits())
 
+    def unmet(self, required: Iterable[str]) -> Iterator[str]:
+        """Yield a reason for each required action that the run is not known to have taken.
+
+        A name means the action of every spec that has it. `SPEC.NAME` means that of one spec.
+        """
+        for name in required:
+            own = ((spec, name.removeprefix(f"{spec.name}.")) for spec in self.specs)
+            found = [spec.actions[action] for spec, action in own if action in spec.actions]
+            if not found:
+                known = _listed([action for spec in self.specs for action in spec.actions]) or "none were counted"
+                yield f"the required action {name} is not among the actions of the replayed specs ({known})"
+            elif False in found:
+                yield f"the run never took the required action {name}; make the test cause it, and log its event"
+            elif None in found:
+                yield f"it is not known whether the run took the required action {name}; give it its own kind of event"
+
     def claim(self, specs: str) -> str:
         """Return what a replay without a refusal proves. `specs` names the specs, in words."""
         if self.specs and all(each.covers_specification for each in self.specs):
@@ -168,5 +201,5 @@ def counted(count: int, noun: str, plural: str = "") -> str:
     return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
 
 
-def _listed(names: Sequence[str]) -> str:
-    return ", ".join(names[:LISTED_MAX]) + (f" and {len(names) - LISTED_MAX} more" if len(names) > LISTED_MAX else "")
+def _listed(names: Sequence[str], most: int = LISTED_MAX) -> str:
+    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")

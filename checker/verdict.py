@@ -307,6 +307,11 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         facts = self.about | dict(about or {})
         return replace(self, checks=list(by_name.values()), notes=[*self.notes, *notes], about=facts)
 
+    def requiring(self, actions: Iterable[str]) -> "Verdict":
+        """Return a copy of this verdict that is not accepted unless the run has taken these actions of its specs."""
+        reasons = list(self.scope.unmet(actions)) if self.check(TRACE).status == "accepted" else []
+        return self.extended(run_check((), reasons)) if reasons else self
+
     def repeats(self, earlier: "Verdict") -> bool:
         """Return whether this verdict has each check, model, spec and formula of an earlier one."""
 

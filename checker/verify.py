@@ -18,6 +18,7 @@ import msgspec
 from checker.errors import CannotCheck, unexpected
 from checker.history import HISTORY_FILE, TracedRun, find_model
 from checker.replay import unconstrained
+from checker.replay.actions_taken import actions_taken
 from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
@@ -60,7 +61,8 @@ class Options:
         resume: The checkpoint file from which to continue.
         checkpoint: The file to which the new checkpoint is written, unless the piece could not be checked.
         more_dirs: The trace folders of further nodes.
-        is_brief: Whether a refusal names only its first false condition, and the verdict lists no unconstrained fields.
+        is_brief: Whether a refusal names only its first false condition, and the verdict lists neither
+            unconstrained fields nor actions.
         session: A cache that supplies TLC and the manifests, in place of `tlc_jar`, `cluster` and `libraries`.
     """
 
@@ -140,6 +142,7 @@ class _Verification:
         self._notes: list[str] = []
         self._details = ReplayDetails()
         self._scope = Scope()
+        self._required: list[str] = []
         self._stages: dict[str, float] = {}
 
     def run(self, tool: tlc.Replayer, jvms: int) -> None:
@@ -153,6 +156,7 @@ class _Verification:
         if options.more_dirs and (manifest.log or options.resume or options.checkpoint):
             raise CannotCheck("logs, and the pieces of a run, must be in one directory; give only that")
         self._details.spec = manifest.name
+        self._required = list(_required_actions(manifest))
         self._read_run_file(manifest)
         if options.resume or options.checkpoint:
             self._check_piece(manifest, tool, jvms)
@@ -179,7 +183,7 @@ class _Verification:
         verdict = Verdict(
             run=name, checks=[], notes=self._notes, replay=self._details, scope=self._scope, stages=stages
         )
-        return verdict.extended(*sorted(self.checks, key=lambda check: check.name == RUN))
+        return verdict.extended(*sorted(self.checks, key=lambda check: check.name == RUN)).requiring(self._required)
 
     @contextmanager
     def _stage(self, name: str) -> Iterator[None]:
@@ -335,6 +339,12 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
         yield ClusterTlc(cluster), options.jvms or cluster.threads
 
 
+def _required_actions(manifest: Manifest) -> Iterator[str]:
+    yield from (f"{manifest.name}.{action}" for action in manifest.required_actions)
+    for other in manifest.also:
+        yield from _required_actions(other)
+
+
 def _has_only_traces(directory: Path) -> bool:
     """Return whether no harness has recorded a run here. A recorded run that has lost its history gets no verdict."""
     return not any((directory / name).exists() for name in ("run.json", HISTORY_FILE))
@@ -373,6 +383,8 @@ def _extended_scope(scope: Scope, replay: Replay, replayed: Replayed, is_brief: 
     skipped: dict[str, str] = (
         {} if replay.manifest.vary_fields else {"the effect of each field": Detail("vary_fields is false")}
     )
+    if not (is_refused or replay.traces.is_piece) and (replay.manifest.required_actions or not is_brief):
+        checks = msgspec.structs.replace(checks, actions=actions_taken(replay))
     if replay.traces.states:
         skipped["the initial states of resumed keys"] = "they are from the checkpoint"
         checks = msgspec.structs.replace(checks, covers_specification=False)

@@ -64,6 +64,14 @@ def verify_command(
             show_default="the run's directory",
         ),
     ] = None,
+    required_actions: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--require-action",
+            metavar="NAME",
+            help="Give no verdict unless the run has taken this action of the spec. May be repeated.",
+        ),
+    ] = None,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
     junit: Annotated[
@@ -146,6 +154,7 @@ def verify_command(
             verdict = verify_logs(directories, wanted, options, progress.notify)
         else:
             verdict = verify(run, options, progress.notify)
+    verdict = verdict.requiring(required_actions or ())
     earlier = recorded_verdict(run)
     is_narrower = bool(earlier.checks) and (since_ms is not None or not verdict.repeats(earlier))
     if is_narrower:

@@ -102,7 +102,11 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
             not_checked[_quoted(source, part, _SPECIFICATION)] = (
                 _NOT_FAIRNESS if part.kind == "liveness" else _UNRECOGNISED
             )
-    is_covered = not not_checked
+    # A replaced constant only sizes the spec, whereas a replaced action or guard makes it another spec.
+    replaced = set(map(ex.spelling, spec.constants))
+    used = source.behind(*init, *filter(None, [whole.next]))
+    is_altered = any(ex.spelling(each.operator) in replaced and _has_state(source, each.name) for each in used)
+    is_covered = not not_checked and not is_altered
     checked += spec.invariants
     for name in spec.properties:
         if name not in source.levels:
@@ -162,6 +166,10 @@ def replaced_definitions(source: Source, config: str) -> dict[str, str]:
 def title(name: str) -> str:
     """Return the name to show to the user for a PROPERTY, whose name in the configuration may have been generated."""
     return _SPECIFICATION if name == _OTHER_CONJUNCTS else name.removeprefix(_SAFETY_OF)
+
+
+def _has_state(source: Source, name: str) -> bool:
+    return name in source.definitions and source.definitions[name].body.level > ex.Level.CONSTANT
 
 
 def _side_conditions(

@@ -480,7 +480,14 @@ class Replay:
         return {number - 1: False} if number else {}
 
     def run_beside(
-        self, packed: Sequence[PackedTrace], name: str, definitions: str, config: str, timeout_s: float | None = None
+        self,
+        packed: Sequence[PackedTrace],
+        name: str,
+        definitions: str,
+        config: str,
+        timeout_s: float | None = None,
+        *,
+        extends_config: bool = True,
     ) -> tuple[tlc.TlcResult, Batch]:
         """Replay traces with additional TLA+ definitions, and return TLC's result and the batch that was replayed.
 
@@ -489,10 +496,13 @@ class Replay:
             definitions: The TLA+ body of the new module.
             config: Lines to append to the trace module's TLC configuration.
             timeout_s: The time limit, or None for that of the replay.
+            extends_config: If false, `config` is the whole configuration.
         """
         batch = self._folder(packed)
         self._write_data(batch.folder, packed)
         self._write_beside(batch, name, definitions, config)
+        if not extends_config:
+            (batch.folder / f"{name}.cfg").write_text(config, encoding="utf-8")
         return self._run(batch, name, timeout_s), batch
 
     def _write_beside(self, batch: Batch, name: str, definitions: str, config: str) -> None:

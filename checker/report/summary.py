@@ -143,6 +143,7 @@ def checked(verdict: Verdict) -> Iterator[str]:
             yield _sentence(f"{verdict.scope.claim(specs)}: TLC replayed {events}")
         else:
             yield f"TLC checked {events} against {specs}, and found {_found(trace)}."
+        yield from (_sentence(spec.coverage()) for spec in verdict.scope.specs if spec.actions)
     if history.status != "unchecked":
         model = f'the consistency model "{history.model}"' if history.model else "its consistency model"
         yield f"The clients' history {'violates' if history.anomaly_counts else 'satisfies'} {model}."

@@ -283,6 +283,7 @@ class Manifest:
         tlc_jar: The jar whose parser reads the modules, or None for the default.
         also: The manifests of other specs that check the same traces.
         assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.
+        required_actions: The actions of the spec without which a run gets no verdict.
     """
 
     path: Path
@@ -317,6 +318,7 @@ class Manifest:
     checkpoint: Checkpointing | None = None
     refines: tuple[Refinement, ...] = ()
     assumptions: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    required_actions: tuple[str, ...] = ()
 
     @property
     def search_path(self) -> tuple[Path, ...]:
@@ -404,6 +406,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     explore: str | None = None
     refines: tuple[Refinement, ...] = ()
     assumptions: dict[str, str] = {}
+    required_actions: tuple[str, ...] = ()
     checkpoint: Checkpointing | bool = False
     state: dict[str, str] = {}
     shape: dict[str, str] = {}
@@ -525,6 +528,7 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         explore=file.explore,
         refines=file.refines,
         assumptions=file.assumptions,
+        required_actions=file.required_actions,
         checkpoint=Checkpointing() if file.checkpoint is True else file.checkpoint or None,
         state=file.state,
         shapes=file.shape,

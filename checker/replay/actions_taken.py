@@ -1,0 +1,193 @@
+"""Finds which actions of a spec's next-state relation an accepted run has taken.
+
+Usually the kind of an event decides its action, so the syntax tree and the counts of events are enough. If an event
+leaves a choice, TLC replays the traces once more, and notes the actions along one accepted behaviour of each. That
+replay is separate, so that its failure cannot change a verdict.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple, cast
+
+from msgspec.structs import replace
+
+from checker.errors import CannotCheck
+from checker.replay.coverage import ALL
+from checker.replay.obligations import EVENT
+from checker.replay.replay import Replay
+from checker.tla import expression as ex
+from checker.tla import temporal, tlc_config
+from checker.tla.actions import Disjunct, named_actions
+from checker.tla.expression import Expression, Kind, canonical
+from checker.tla.marks import Mark
+from checker.tla.tla_source import Source
+from checker.tla.tla_value import Set, parse
+
+EVENTS_MAX: Final = 20_000
+"""The number of events that are replayed again. An action that only later events may have taken stays unknown."""
+TIMEOUT_S: Final = 60.0
+_TAKEN: Final = Mark("taken")
+_FALSE: Final = Expression(Kind.BUILT_IN, "FALSE")
+_NOTING: Final = r"""VARIABLE taken__
+Init__ == {init} /\ taken__ = {{}}
+Next__ == {step} /\ taken__' = taken__ \cup {taken}
+View__ == {view}
+Report__ == cursor <= Len(Traces[trace]) \/ {report}"""
+
+
+class _Calls(NamedTuple):
+    """The actions that every step of a formula takes, and those that some of its steps may take."""
+
+    certain: frozenset[str] = frozenset()
+    possible: frozenset[str] = frozenset()
+
+
+def actions_taken(replay: Replay) -> dict[str, bool | None]:
+    """Return whether an accepted replay has taken each action of the spec, or None where that is not known.
+
+    If the spec has no next-state relation, the kinds of events stand for its actions.
+    """
+    manifest, config = replay.manifest, replay.driver.config
+    source = replay.driver.source
+    occurs = {kind: bool(row[ALL]) for kind, row in replay.coverage.table().items()}
+    actions = [each for relation in _relations(replay) for each in named_actions(source, relation)]
+    own = _own_specification(source, config)
+    if not actions or own is None or own.next is None:
+        return dict(occurs)
+    names = frozenset(each.name for each in actions)
+    source = source.without(tlc_config.assignments(config))
+    step = _unfolded(source, own.next, names)
+    certain, possible, has_unnamed_steps = set[str](), set[str](), False
+    for kind in (kind for kind in manifest.kinds.values() if occurs[kind.name]):
+        formula = _unfolded(source, source.named(kind.replay, ex.bound_name(EVENT)), names) if manifest.spec else step
+        calls = _calls(source, formula, names, kind.name) or _Calls()
+        if not (manifest.spec and kind.name in manifest.spec.initial):
+            certain |= calls.certain
+        possible |= calls.possible
+        has_unnamed_steps |= not calls.certain and (bool(kind.transition.steps) or not manifest.spec)
+    tests = {name: _only(step, name) or _FALSE for name in possible - certain}
+    # Unless the checker has derived Next from the calls, a formula may take an action without calling it.
+    evaluates_next = manifest.spec is not None and manifest.spec.check_next
+    is_derived = replay.driver.checks.covers_specification and bool(manifest.spec or manifest.refines)
+    if has_unnamed_steps and evaluates_next:
+        tests = _with_changes(replay, tests, (each for each in actions if each.name not in certain))
+    found = dict.fromkeys(certain, True) | _noted(replay, own, tests)
+    is_complete = not has_unnamed_steps or evaluates_next or is_derived
+    return {each.name: found.get(each.name, False) if is_complete else found.get(each.name) or None for each in actions}
+
+
+def _relations(replay: Replay) -> Iterator[Expression]:
+    manifest, source = replay.manifest, replay.driver.source
+    names = [manifest.spec.specification] if manifest.spec else [each.specification for each in manifest.refines]
+    return filter(None, (temporal.specification(source, source.named(name)).next for name in names or ["Spec"]))
+
+
+def _own_specification(source: Source, config: str) -> temporal.Specification | None:
+    """Return the initial predicate and the next-state relation of the trace module."""
+    init, step, whole = ("".join(tlc_config.names(config, each)) for each in ("INIT", "NEXT", "SPECIFICATION"))
+    if whole:
+        return temporal.split(source, source.named(whole))
+    return temporal.Specification([source.named(init)], source.named(step), ())
+
+
+def _unfolded(source: Source, formula: Expression, actions: frozenset[str]) -> Expression:
+    """Return a formula with the definitions expanded that lead to an action, or to a test of the event's kind."""
+    if formula.operator in (ex.AND, ex.OR, ex.IF, ex.EXISTS, "=>", "$Case", "$Pair"):
+        return replace(formula, operands=tuple(_unfolded(source, each, actions) for each in formula.operands))
+    if formula.operator in actions or not (formula.kind == Kind.DEFINITION or formula.operator == ex.LET):
+        return formula
+    is_relevant = any(each.operator in actions or each.operator == "Kind" for each in source.behind(formula))
+    body = source.expanded(formula) if is_relevant else None
+    return _unfolded(source, body, actions) if body else formula
+
+
+def _calls(source: Source, formula: Expression, actions: frozenset[str], kind: str) -> _Calls | None:
+    """Return the calls of an unfolded formula for an event of this kind, or None if the formula is then false."""
+    match formula.operator, formula.operands:
+        case ex.AND | ex.EXISTS, parts:
+            total = _Calls()
+            for part in parts:
+                if (calls := _calls(source, part, actions, kind)) is None:
+                    return None
+                total = _Calls(total.certain | calls.certain, total.possible | calls.possible)
+            return total
+        case (ex.OR, (*branches,)) | (ex.IF, (_, *branches)):
+            if not (found := [calls for each in branches if (calls := _calls(source, each, actions, kind))]):
+                return None
+            certain, possible = zip(*found, strict=True)
+            return _Calls(frozenset.intersection(*certain), frozenset.union(*possible))
+        case "=", (left, right) if _is_kind_of_next_event(source, left) and right.operator.startswith("K_"):
+            return _Calls() if right.operator == f"K_{kind}" else None
+        case name, _ if name in actions:
+            return _Calls(frozenset([name]), frozenset([name]))
+    return _Calls(possible=actions & formula.names(Kind.DEFINITION))
+
+
+def _is_kind_of_next_event(source: Source, expression: Expression) -> bool:
+    if expression.operator != "Kind":
+        return False
+    trace = ex.built_in(ex.APPLY, source.named("Traces"), source.named("trace"))
+    event = source.expanded(expression.operands[0]) or expression.operands[0]
+    return canonical(event) == canonical(ex.built_in(ex.APPLY, trace, source.named("cursor")))
+
+
+def _only(formula: Expression, action: str) -> Expression | None:
+    """Return an unfolded formula without the alternatives that do not call an action, or None if none is left."""
+    match formula.operator, formula.operands:
+        case ex.OR, parts:
+            found = [each for part in parts if (each := _only(part, action))]
+        case ex.AND | ex.EXISTS, parts:
+            narrowed = ((at, each) for at, part in enumerate(parts) if (each := _only(part, action)))
+            found = [replace(formula, operands=(*parts[:at], each, *parts[at + 1 :])) for at, each in narrowed]
+        case ex.IF | "=>", (test, *branches):
+            then, otherwise, *_ = (*(_only(each, action) for each in branches), None)
+            found = [ex.built_in(ex.IF, test, then or _FALSE, otherwise or _FALSE)] if then or otherwise else []
+        case "$Case", arms if action in formula.names(Kind.DEFINITION):
+            pairs = (replace(arm, operands=(arm.operands[0], _only(arm.operands[1], action) or _FALSE)) for arm in arms)
+            found = [replace(formula, operands=tuple(pairs))]
+        case name, _:
+            found = [formula] if name == action else []
+    return ex.any_of(found) if found else None
+
+
+def _with_changes(
+    replay: Replay, tests: Mapping[str, Expression], actions: Iterable[Disjunct]
+) -> dict[str, Expression]:
+    """Return the tests, extended so that a step also counts for an action if it changes the state in that way."""
+    changes = ex.built_in(ex.NOT, ex.built_in(ex.UNCHANGED, replay.driver.source.named("TraceVariables")))
+    extended = dict(tests)
+    for action in actions:
+        extended[action.name] = ex.any_of([extended.get(action.name, _FALSE), ex.all_of([changes, action.closed])])
+    return extended
+
+
+def _noted(replay: Replay, own: temporal.Specification, tests: Mapping[str, Expression]) -> dict[str, bool | None]:
+    """Replay the traces again, and return whether the test of each action held for a step, or None if unknown."""
+    if not tests:
+        return {}
+    packed = list(replay.first_segments(EVENTS_MAX))
+    config = tlc_config.without(replay.driver.config, "SPECIFICATION", "INIT", "NEXT", "VIEW", "INVARIANT", "PROPERTY")
+    config += "\nINIT Init__ NEXT Next__ VIEW View__ CONSTRAINT Report__"
+    try:
+        definitions = _noting(replay, own, list(tests.values()))
+        outcome, _ = replay.run_beside(packed, "TraceActions", definitions, config, TIMEOUT_S, extends_config=False)
+    except CannotCheck:
+        return dict.fromkeys(tests)
+    ends = dict(_TAKEN.found_in(outcome.printed))
+    numbers = {number for text in ends.values() for number in cast(Set, parse(text)).members}
+    is_complete = len(ends) == len(packed) and sum(len(each.rows) for each in packed) < EVENTS_MAX
+    return {name: number in numbers or (False if is_complete else None) for number, name in enumerate(tests)}
+
+
+def _noting(replay: Replay, own: temporal.Specification, tests: Sequence[Expression]) -> str:
+    """Return TLA+ definitions that collect the numbers of the tests that have held. Raises CannotCheck."""
+    source = replay.driver.source
+    operand = source.printer.operand
+    taken = (f"(IF {n} \\notin taken__ /\\ {operand(each)} THEN {{{n}}} ELSE {{}})" for n, each in enumerate(tests))
+    assert own.next is not None
+    return _NOTING.format(
+        init=operand(ex.all_of(own.init)),
+        step=operand(own.next),
+        taken="\n \\cup ".join(taken),
+        view="".join(tlc_config.names(replay.driver.config, "VIEW")) or operand(source.all_variables),
+        report=_TAKEN.print("trace", "taken__"),
+    )
