@@ -113,10 +113,8 @@ def _never_logged(traces: Traces, manifest: Manifest) -> Iterator[str]:
     Without the note, a misspelt path in the manifest would silently switch off the check of such a field.
     """
     paths = {
-        kind.name: {
-            each.path or name for name, each in kind.sources.items() if each.optional or each.default is not None
-        }
-        for kind in manifest.kinds.values()
+        kind: {each.path or name for name, each in sources.items() if each.optional or each.default is not None}
+        for kind, sources in traces.mapped.items()
     }
     found: dict[str, bool] = {}
     for index in range(len(traces) if any(paths.values()) else 0):

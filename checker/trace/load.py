@@ -21,7 +21,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.trace.manifest import Manifest
-from checker.trace.mapping import Field, extract
+from checker.trace.mapping import FLAG, Field, extract
 from checker.trace.states import State
 
 NO_KEY: Final = -1
@@ -117,7 +117,7 @@ class Traces:
         self.mapped = {
             name: kind.sources
             for name, kind in manifest.kinds.items()
-            if manifest.log or any(source != Field(source.domain) for source in kind.sources.values())
+            if manifest.log or any(source not in (Field(source.domain), FLAG) for source in kind.sources.values())
         }
         self.everywhere = {name: kind.everywhere for name, kind in manifest.kinds.items() if kind.everywhere}
         self.with_params = {name for name, kind in manifest.kinds.items() if manifest.params.keys() & kind.fields}

@@ -6,7 +6,7 @@ and `Transition`.
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from msgspec import UNSET
@@ -34,6 +34,10 @@ class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     path: str | None = msgspec.field(default=None, name="from")
     default: Any = None
     optional: bool = False
+
+
+FLAG: Final = Field("bool", default=False)
+"""A field that a trace has only if it is true. Its absence from a whole run is normal, and it needs no mapping."""
 
 
 class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

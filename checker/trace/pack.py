@@ -15,6 +15,7 @@ from checker.errors import CannotCheck
 from checker.trace.behaviours import initial_events
 from checker.trace.load import Traces, spelled
 from checker.trace.manifest import EventKind, Manifest, ParamDefault
+from checker.trace.mapping import FLAG
 from checker.trace.ordinals import Ordinals
 from checker.trace.states import renumbered, shape_of_state
 
@@ -87,8 +88,11 @@ class Packer:
 
     def _prepare(self, number: int, kind: EventKind) -> None:
         domains = self.manifest.domains
-        fields = [(field, FIELD_TYPES[domains[domain].type]) for field, domain in kind.fields.items()]
-        struct = msgspec.defstruct(kind.name, [("node", str), *fields], gc=False)
+        fields = [
+            (field, FIELD_TYPES[domains[domain].type], False if kind.sources[field] == FLAG else msgspec.NODEFAULT)
+            for field, domain in kind.fields.items()
+        ]
+        struct = msgspec.defstruct(kind.name, [("node", str), *fields], kw_only=True, gc=False)
         self._structs[number] = struct
         self._decode[number] = msgspec.json.Decoder(struct).decode
         self._fields[number] = attrgetter("node", *kind.fields) if kind.fields else lambda record: (record.node,)
