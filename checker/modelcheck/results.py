@@ -18,6 +18,7 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.modelcheck.model import BoundedModel, ModelResult, Suite, read_suites
 from checker.tla import tla_source, tlc
+from checker.tla.expression import Level
 from checker.tla.libraries import dependencies, module_texts, without_comments
 
 LONG_RUNS: Final = "long-runs.csv"
@@ -173,6 +174,8 @@ def checks_of(name: str, source: tla_source.Source) -> Sequence[str]:
     """
     conjuncts = source.definitions[name].conjuncts if name in source.definitions else ()
     is_list = conjuncts and all(each.operator.isidentifier() and not each.operands for each in conjuncts)
+    if len({each.level == Level.TEMPORAL for each in conjuncts}) > 1:  # a specification, such as Init /\ Steps
+        return (name,)
     return tuple(each.name for each in conjuncts) if is_list else (name,)
 
 
