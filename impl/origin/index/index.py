@@ -178,6 +178,8 @@ class Index:
         keys, parts = union(seen.facts), states(seen.facts, UNSEEN if seen.source == "list" else "")
         self._trace.emit_parts("Ask", origin_id, parts, request=request, source=seen.source)
         term = self._routed(request, origin_id, keys, await self._terms.current())
+        if is_new_term := any(note.term != term.number for note in notes.values()):
+            notes = {}  # A slow reader of the old term must not find the response (spec: MayInstall).
         calls = {node: Publish(origin_id, notes.get(node), seen, request) for node in term.replicas}
         results: dict[str, Published] = {}
         async with aclosing(self._calls.responses(calls, Published)) as responses:
@@ -190,7 +192,6 @@ class Index:
                     raise NotReady(_NO_MAJORITY)
                 self._routed(request, origin_id, keys, await self._terms.end(term))
         self._trace.emit("Show", origin_id, keys, request=request)
-        is_new_term = any(note.term != term.number for note in notes.values())
         if is_new_term or any(each.is_overtaken for each in results.values()):
             self.repairs.note_discarded()
         return dict.fromkeys(key for node, each in results.items() if node in notes for key in each.lacking)

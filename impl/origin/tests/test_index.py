@@ -177,6 +177,24 @@ def test_a_repair_asks_the_origin_again_only_after_a_race(tmp_path: Path, limit_
     assert len(asked) == races + 1
 
 
+@pytest.mark.parametrize(("term", "state"), [(1, Description("new")), (2, None)])
+def test_a_response_is_installed_only_if_the_term_of_its_note_has_lasted(
+    replica: Replica, term: int, state: Description | None
+) -> None:
+    async def responses(calls: Mapping[str, Publish], _: type) -> AsyncIterator[tuple[str, object]]:
+        yield "n1", await replica.publish(calls["n1"])
+
+    async def read_in_the_first_term() -> Description | None:
+        call = await replica.noted(Observation.of_keys({"a": Description("new")}))
+        assert call.note is not None
+        terms = Mock(current=AsyncMock(return_value=Term(term, ("n1",))))
+        index = Index(terms, Mock(responses=responses), Mock(), RealRandom())
+        await index.publish(Exchange("", "origin", {"n1": call.note}), call.observation)
+        return await replica.state("a")
+
+    assert asyncio.run(read_in_the_first_term()) == state
+
+
 @pytest.mark.parametrize("is_overtaken", [False, True])
 def test_a_folder_that_was_listed_is_not_shown_as_empty_by_an_older_list(replica: Replica, is_overtaken: bool) -> None:
     async def run(folder: PageQuery) -> None:
