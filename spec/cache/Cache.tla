@@ -24,7 +24,7 @@
 (* What this leaves out, and why that is sound:                            *)
 (*                                                                         *)
 (*  - The origin and the clock.  Responses and times are parameters here.  *)
-(*    CacheMC.tla supplies them, and states the promises.                  *)
+(*    AnyCacheMC.tla supplies them, and states the promises.               *)
 (*  - How replicas are appointed.  The terms are in a linearizable         *)
 (*    register (Register.tla).                                             *)
 (*  - Messages.  A call may be executed at any later time, or never.       *)
@@ -41,7 +41,10 @@
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets, TLC
 
-CONSTANT Node
+CONSTANTS
+    Node,
+    Object, Headers,                        \* the two parts of a State
+    Request, TermNumber, Generation, Time   \* sets of numbers
 
 VARIABLES
     replicas,   \* [term -> the nodes that keep the index in that term]
@@ -58,6 +61,7 @@ IsMajority(nodes, t) == 2 * Cardinality(nodes \cap replicas[t]) > Cardinality(re
 (* shows: the ETag, size and time, or that there is no object.  Its        *)
 (* `headers' stand for all other metadata.  Either may be Unknown.  The    *)
 (* headers of a list's response are Unseen, which contradicts nothing.     *)
+State == [object : Object, headers : Headers]
 Unknown == "*"
 Unseen == "-"
 NoResponse == [object |-> Unknown, headers |-> Unseen]
@@ -71,7 +75,8 @@ Init ==
 
 -----------------------------------------------------------------------------
 (* A new term begins.  Entries count only in their own term, because the   *)
-(* majorities of two terms need not overlap.                               *)
+(* majorities of two terms need not overlap.  So any nodes will do, as     *)
+(* long as all requests use the same ones.                                 *)
 Reassign(t, nodes) ==
     /\ t \notin DOMAIN replicas
     /\ replicas' = replicas @@ (t :> nodes)
@@ -98,12 +103,15 @@ Implies(known, state) == state.object = known.object /\ state.headers \in {known
 
 (* A replica reports its entry.  `horizon' is its time less the reader's   *)
 (* TTL, or the beginning of time for a reader that accepts stale entries.  *)
+MayReport(n, t, state, horizon) ==
+    \E entry \in node[n].entries :
+        /\ Implies(entry.state, state)
+        /\ entry.term = t
+        /\ entry.at > horizon
+
 Read(r, n, t, state, horizon) ==
     /\ t \in Terms(r)
-    /\ \E entry \in node[n].entries :
-           /\ Implies(entry.state, state)
-           /\ entry.term = t
-           /\ entry.at > horizon
+    /\ MayReport(n, t, state, horizon)
     /\ request' = [request EXCEPT ![r].reports = @ \cup {[node |-> n, term |-> t, state |-> state]}]
     /\ UNCHANGED <<replicas, node>>
 
@@ -111,6 +119,9 @@ MayAnswer(r, state) ==
     \E t \in Terms(r) :
         LET agreeing == {report \in request[r].reports : report.term = t /\ Implies(report.state, state)}
         IN  IsMajority({report.node : report \in agreeing}, t)
+
+(* A client is answered from the index.                                    *)
+Answer(r, state) == MayAnswer(r, state) /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
 (* A note that is taken after the origin has responded is of no use.       *)
@@ -134,11 +145,19 @@ IsUnchanged(x, n) ==
     /\ request[x].notes[n].process = node[n].process
     /\ request[x].notes[n].generation = node[n].generation
 
+(* The term of the note must have lasted until the origin responded.       *)
+(* Otherwise a slow reader of that term could show the response, while the *)
+(* replicas of the next term still agree on an older one.                  *)
+MayInstall(x, n) ==
+    /\ IsUnchanged(x, n)
+    /\ request[x].notes[n].term \in Terms(x)
+    /\ request[x].response.object # Unknown
+
 (* The generation rises even if the response equals the entry: the key may *)
 (* have had another state in between, which a slow response still carries. *)
 Publish(x, n, installs) ==
     /\ x \in DOMAIN request /\ request[x].response # NoResponse
-    /\ installs => IsUnchanged(x, n) /\ request[x].response.object # Unknown
+    /\ installs => MayInstall(x, n)
     /\ node' = [node EXCEPT ![n].generation = @ + 1, ![n].pending = @ \cup {[exchange |-> x, installs |-> installs]}]
     /\ UNCHANGED <<replicas, request>>
 
@@ -178,6 +197,14 @@ MayShow(x) ==
     /\ \/ \E t \in Terms(x) : IsMajority(request[x].stored, t)
        \/ \E old, new \in Terms(x) : old < new
 
+Show(x) == MayShow(x) /\ UNCHANGED vars
+
+(* The calls of a request that have not arrived by now are lost.           *)
+End(r) ==
+    /\ \A n \in Node : \A update \in node[n].pending : update.exchange # r
+    /\ request' = [other \in DOMAIN request \ {r} |-> request[other]]
+    /\ UNCHANGED <<replicas, node>>
+
 -----------------------------------------------------------------------------
 (* The entry is evicted, or the node stops tracking the key's generation.  *)
 (* The key then has the floor, which all such keys share.                  *)
@@ -190,4 +217,26 @@ Drop(n, floor) ==
 Restart(n) ==
     /\ node' = [node EXCEPT ![n].process = @ + 1, ![n].generation = 0, ![n].entries = node[n].onDisk, ![n].pending = {}]
     /\ UNCHANGED <<replicas, request>>
+
+-----------------------------------------------------------------------------
+Next ==
+    \/ \E t \in TermNumber, nodes \in SUBSET Node : Reassign(t, nodes)
+    \/ \E r \in Request : Begin(r)
+    \/ \E r \in DOMAIN request :
+           \/ \E t \in TermNumber : Route(r, t)
+           \/ \E n \in Node, t \in TermNumber, state \in State, horizon \in Time : Read(r, n, t, state, horizon)
+           \/ \E n \in Node, t \in TermNumber, now \in Time : Note(r, n, t, now)
+           \/ \E state \in State : Answer(r, state) \/ Ask(r, state)
+           \/ \E n \in Node, installs \in BOOLEAN : Publish(r, n, installs)
+           \/ \E n \in Node, isSynced \in BOOLEAN : Store(r, n, isSynced)
+           \/ Show(r) \/ End(r)
+    \/ \E n \in Node, floor \in Generation : Drop(n, floor)
+    \/ \E n \in Node : Restart(n)
+
+Spec == Init /\ [][Next]_vars
+
+(* No power cut can replace a node's entry by that of another object.  The *)
+(* promises to clients need the history of the origin, and are in          *)
+(* AnyCacheMC.tla.                                                         *)
+OneObjectOnDisk == \A n \in Node : Cardinality({entry.state.object : entry \in node[n].onDisk}) <= 1
 =============================================================================

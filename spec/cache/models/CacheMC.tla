@@ -4,6 +4,10 @@
 (* promises of docs/operate/cache.md.  A missing object is an ETag like    *)
 (* any other.  Each version has headers of its own, which are its number.  *)
 (*                                                                         *)
+(* These models take only some steps of Next, in the order in which the    *)
+(* code takes them.  They therefore reach longer behaviours than those of  *)
+(* AnyCacheMC.                                                             *)
+(*                                                                         *)
 (* A write that is never acknowledged is a foreign one, whenever it        *)
 (* arrives.  A failed condition and a read past the cache are a "miss".    *)
 (***************************************************************************)
@@ -24,6 +28,7 @@ VARIABLES
 
 ghosts == <<origin, now, client, shown, spent>>
 
+Text == STRING
 Min(S) == CHOOSE x \in S : \A y \in S : x <= y
 Described(v) == [object |-> origin[v].etag, headers |-> ToString(v)]
 Listed(v) == [object |-> origin[v].etag, headers |-> Unknown]
@@ -74,7 +79,7 @@ AtOrigin(x) ==
     /\ UNCHANGED <<now, shown, spent>>
 
 Deliver(x) ==
-    /\ \/ \E n \in ReplicasOf(x) \ request[x].stored : Publish(x, n, IsUnchanged(x, n) /\ client[x].kind # "copy")
+    /\ \/ \E n \in ReplicasOf(x) \ request[x].stored : Publish(x, n, MayInstall(x, n))
        \/ client[x].version > 0 /\ Route(x, Term)
     /\ UNCHANGED ghosts
 
@@ -96,24 +101,22 @@ Readable(r) == {v \in DOMAIN origin : MayAnswer(r, Described(v))}
 Listable(r) == {v \in DOMAIN origin : MayAnswer(r, Listed(v))}
 NotOlder(r) == {v \in Listable(r) : v >= client[r].shown.listed}
 
-Show(listed, described, written) ==
+Record(listed, described, written) ==
     shown' = [listed |-> Max({shown.listed, listed}), described |-> Max({shown.described} \cup described),
               written |-> Max({shown.written} \cup written)]
 
-Answer(r) ==
+Respond(r) ==
     LET v == client[r].version IN
     /\ ~client[r].isAnswered /\ client' = [client EXCEPT ![r].isAnswered = TRUE]
-    /\ IF r \in Hits THEN NotOlder(r) # {} /\ Show(Min(NotOlder(r)), Readable(r), {})
+    /\ IF r \in Hits THEN NotOlder(r) # {} /\ Record(Min(NotOlder(r)), Readable(r), {})
        ELSE /\ MayShow(r)
-            /\ Show(v, IF client[r].kind = "list" THEN {} ELSE {v}, IF IsWrite(client[r].kind) THEN {v} ELSE {})
+            /\ Record(v, IF client[r].kind = "list" THEN {} ELSE {v}, IF IsWrite(client[r].kind) THEN {v} ELSE {})
     /\ UNCHANGED <<vars, origin, now, spent>>
 
-(* The calls that have not arrived by now are lost.                        *)
 Forget(r) ==
-    LET Rest(f) == [other \in DOMAIN f \ {r} |-> f[other]] IN
-    /\ client[r].isAnswered
-    /\ client' = Rest(client) /\ request' = Rest(request)
-    /\ UNCHANGED <<replicas, node, origin, now, shown, spent>>
+    /\ client[r].isAnswered /\ End(r)
+    /\ client' = [other \in DOMAIN request' |-> client[other]]
+    /\ UNCHANGED <<origin, now, shown, spent>>
 
 (* These steps are taken as soon as they can be.  An early answer only     *)
 (* promises more, and an early route is only more out of date.  A replica  *)
@@ -123,7 +126,7 @@ Urgent ==
           \/ \E r \in DOMAIN request, t \in DOMAIN replicas : Terms(r) = {} /\ Route(r, t)
           \/ \E x \in Exchanges : TakeNote(x) \/ \E n \in Node : Store(x, n, MustSync(x, n))
        /\ UNCHANGED ghosts
-    \/ \E r \in DOMAIN client : Answer(r)
+    \/ \E r \in DOMAIN client : Respond(r)
     \/ \E x \in Exchanges : ReplicasOf(x) \subseteq request[x].stored /\ Forget(x)
 
 (* Nothing observes the last request, so it is a hit.                      *)
@@ -134,9 +137,9 @@ Unhurried ==
     \/ \E r \in DOMAIN client : spent.requests < RequestsMax /\ Forget(r)
     \/ \E event \in Events : Event(event)
 
-Next == IF ENABLED Urgent THEN Urgent ELSE Unhurried
+MCNext == IF ENABLED Urgent THEN Urgent ELSE Unhurried
 
-Spec == MCInit /\ [][Next]_<<vars, ghosts>>
+MCSpec == MCInit /\ [][MCNext]_<<vars, ghosts>>
 
 -----------------------------------------------------------------------------
 (* An exchange shows what the origin had during the request, so the        *)
@@ -157,7 +160,7 @@ WithinTtl ==
         LET oldest == Min({v \in DOMAIN origin : v < client[r].version => origin[v + 1].at > client[r].at - Ttl})
         IN  IsNotOlderThan(r, oldest, IF "list" \in Kinds THEN 1 ELSE oldest)
 
-THEOREM OwnWritesAreSeenAtOnceEvenInAnOutage == Spec => []OwnWrites
-THEOREM NoReadOrListIsOlderThanAnEarlierResponse == Spec => []Monotonic
-THEOREM ForeignWritesAreSeenWithinTheTimeToLive == Spec => []WithinTtl
+THEOREM OwnWritesAreSeenAtOnceEvenInAnOutage == MCSpec => []OwnWrites
+THEOREM NoReadOrListIsOlderThanAnEarlierResponse == MCSpec => []Monotonic
+THEOREM ForeignWritesAreSeenWithinTheTimeToLive == MCSpec => []WithinTtl
 =============================================================================

@@ -3,14 +3,17 @@
 (* Two clusters that share nothing but the origin.  To each, the other is  *)
 (* a foreign writer, so the other models need only one.                    *)
 (***************************************************************************)
-EXTENDS Naturals, Sequences
+EXTENDS Integers, Sequences
 
-CONSTANTS Node, Kinds, Events, ReplicaSets, ETag, Ttl, ServesStale, RequestsMax, ConcurrentMax, EventsMax
+CONSTANTS Node, Object, Headers, Request, TermNumber, Generation, Time
+CONSTANTS Kinds, Events, ReplicaSets, ETag, Ttl, ServesStale, RequestsMax, ConcurrentMax, EventsMax
 
 VARIABLES
     origin, now,
     replicas, node, request, client, shown, spent,
     replicas2, node2, request2, client2, shown2, spent2
+
+Text == STRING
 
 here == <<replicas, node, request, client, shown, spent>>
 there == <<replicas2, node2, request2, client2, shown2, spent2>>

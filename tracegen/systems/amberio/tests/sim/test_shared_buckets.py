@@ -1,5 +1,6 @@
 """Simulated shared buckets: TLC accepts the unmutated server's traces, and refuses forged ones and those of mutants."""
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -13,6 +14,7 @@ from checker.verify import Options, verify
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.checking import check_log
 from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.table import TARGETS
@@ -71,6 +73,25 @@ def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: P
     scenario = scenarios.find(catalogue.find(mutant).targets["cache"])
     simulate(scenario, 1, RunPaths(tmp_path), mutants=[mutant])
     assert action in refused_actions(tmp_path)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(("term", "refused"), [(1, []), (2, ["Publish"])])
+def test_tlc_refuses_an_entry_for_a_term_that_has_ended(term: int, refused: list[str], tmp_path: Path) -> None:
+    events: list[dict[str, object]] = [
+        {"event": "Begin"},
+        {"event": "Route", "term": 1, "replicas": ["n1"]},
+        {"event": "Note", "term": 1, "at_ms": 1},
+        {"event": "Ask", "object": "a", "headers": "*"},
+        {"event": "Route", "term": term, "replicas": ["n1"]},
+        {"event": "Publish", "installs": True},
+        {"event": "Store"},
+        {"event": "Show"},
+    ]
+    log = RunPaths(tmp_path).cache_trace
+    log.write_text("".join(json.dumps({"node": "n1", "key": "k", "request": "r"} | each) + "\n" for each in events))
+    verdict = check_log(log, "spec/cache/manifest.toml")
+    assert [each.event.action for each in refusals_of(verdict) if each.event] == refused
 
 
 def refused_actions(root: Path) -> set[str]:

@@ -1,0 +1,130 @@
+----------------------------- MODULE AnyCacheMC -----------------------------
+(***************************************************************************)
+(* Next of Cache with all small arguments.  A node may take any step that  *)
+(* the replay of a trace would accept, and the promises must still hold.   *)
+(*                                                                         *)
+(* The key goes through a fixed sequence of versions at the origin, each   *)
+(* with its number as its headers.  It does not matter who writes them: a  *)
+(* write through the cluster is an exchange whose response has the new     *)
+(* version, so NeverOlder also says that the cluster sees its own writes.  *)
+(***************************************************************************)
+EXTENDS Cache, Sequences
+
+CONSTANTS
+    Versions,   \* the object of each version
+    Readers,    \* the requests that read the index; the others are exchanges
+    ConcurrentMax, GenerationMax, ProcessMax
+
+VARIABLES
+    current,    \* the number of the origin's version
+    begun,      \* the ids that requests have had
+    asked,      \* [exchange -> the version that the origin had when it responded]
+    shown,      \* the newest versions that clients had seen, at all and with headers, when a request last ended
+    required    \* [reader -> what clients had seen when it began]
+
+history == <<begun, asked, shown, required>>
+all == <<vars, current, history>>
+
+Replaced == <<"a", "b">>
+Relabelled == <<"a", "a">>
+
+Min(S) == CHOOSE x \in S : \A y \in S : x <= y
+Described(v) == [object |-> Versions[v], headers |-> ToString(v)]
+Listed(v) == [object |-> Versions[v], headers |-> Unknown]
+
+(* The clock ticks with each version, up to the end of Time.               *)
+TimeOf(v) == Min({v, Max(Time)})
+
+-----------------------------------------------------------------------------
+Environment == current < Len(Versions) /\ current' = current + 1 /\ UNCHANGED <<vars, history>>
+
+Ongoing == DOMAIN request \cap DOMAIN request'
+Responded == {x \in DOMAIN request : request[x].response # NoResponse}
+
+OriginIsConsistent ==
+    \A x \in Responded' \ Responded :
+        /\ request'[x].response.object \in {Versions[current], Unknown}
+        /\ request'[x].response.headers \in {ToString(current), Unknown, Unseen}
+
+ClocksAreRight ==
+    \A x \in Ongoing : \A n \in DOMAIN request'[x].notes :
+        LET isOld == n \in DOMAIN request[x].notes /\ request[x].notes[n] = request'[x].notes[n]
+        IN  ~isOld => request'[x].notes[n].at = TimeOf(current)
+
+(* A client cannot tell versions with one object apart, unless it gets     *)
+(* their headers.                                                          *)
+Readable(r) == {v \in 1..current : MayAnswer(r, Described(v))}
+Listable(r) == {v \in required[r].listed..current : MayAnswer(r, Listed(v))}
+
+(* Answer and Show change nothing, and stay enabled until their request    *)
+(* ends.  They count as taken as soon as they are enabled, which only      *)
+(* promises more.                                                          *)
+Seen ==
+    LET exchanges == {x \in DOMAIN asked : MayShow(x)}
+        withHeaders == {x \in exchanges : request[x].response.headers # Unseen}
+        Oldest(S) == {Min({w \in S : Versions[w] = Versions[v]}) : v \in S}
+    IN  [listed |-> Max({shown.listed} \cup {asked[x] : x \in exchanges}
+                        \cup UNION {Oldest(Listable(r)) : r \in DOMAIN required}),
+         described |-> Max({shown.described} \cup {asked[x] : x \in withHeaders}
+                           \cup UNION {Readable(r) : r \in DOMAIN required})]
+
+History ==
+    /\ begun' = begun \cup DOMAIN request'
+    /\ asked' = [x \in Responded' |-> IF x \in DOMAIN asked THEN asked[x] ELSE current]
+    /\ required' = [r \in Readers \cap DOMAIN request' |-> IF r \in DOMAIN required THEN required[r] ELSE Seen]
+    /\ shown' = IF Ongoing = DOMAIN request THEN shown ELSE Seen
+
+AnyNext == (Next /\ OriginIsConsistent /\ ClocksAreRight /\ UNCHANGED current /\ History) \/ Environment
+
+-----------------------------------------------------------------------------
+Bounded ==
+    /\ Cardinality(DOMAIN request) <= ConcurrentMax
+    /\ \A n \in Node : node[n].generation <= GenerationMax /\ node[n].process <= ProcessMax
+    /\ \A r \in DOMAIN request :
+           IF r \in Readers THEN DOMAIN request[r].notes = {} /\ r \notin Responded ELSE request[r].reports = {}
+
+IdsAreConsecutive == DOMAIN request' \ DOMAIN request \subseteq {Cardinality(begun) + 1}
+
+StartsAt(version) ==
+    /\ current = version /\ begun = DOMAIN request /\ asked = <<>>
+    /\ shown = [listed |-> 1, described |-> 1] /\ required = [r \in Readers \cap begun |-> shown]
+
+ColdSpec == Init /\ StartsAt(1) /\ [][AnyNext]_all
+
+(* A node that has stored the first version in term t.                     *)
+Warm(t) ==
+    LET entry == [state |-> IF Described(1) \in State THEN Described(1) ELSE Listed(1), term |-> t, at |-> 1]
+    IN  [process |-> 1, generation |-> 1, entries |-> {entry}, onDisk |-> {entry}, pending |-> {}]
+
+(* All nodes have the first version, which the origin has replaced.        *)
+WarmSpec ==
+    /\ replicas = <<Node>> /\ node = [n \in Node |-> Warm(1)] /\ request = <<>>
+    /\ StartsAt(2) /\ [][AnyNext]_all
+
+(* Likewise, but the index has moved from n1 to n2, and two requests from  *)
+(* the first term are still in progress.                                   *)
+MovedSpec ==
+    /\ replicas = <<{"n1"}, {"n2"}>> /\ node = [n1 |-> Warm(1), n2 |-> Warm(2)]
+    /\ request = [r \in 1..2 |-> [oldest |-> 1, terms |-> {1}, reports |-> {},
+                                  notes |-> <<>>, response |-> NoResponse, stored |-> {}]]
+    /\ StartsAt(2) /\ [][AnyNext]_all
+
+-----------------------------------------------------------------------------
+(* Each answer is a version that the origin has had, and is at least as    *)
+(* new as all that clients had seen when the request began.                *)
+NeverOlder ==
+    \A r \in DOMAIN required, state \in State :
+        MayAnswer(r, state) =>
+            \/ \E v \in required[r].listed..current : state = Listed(v)
+            \/ Listable(r) # {} /\ \E v \in required[r].described..current : state = Described(v)
+
+(* A replica reports only an object that the origin still had after the    *)
+(* reader's horizon.                                                       *)
+WithinHorizon ==
+    \A n \in Node, t \in DOMAIN replicas, old \in 1..(current - 1), horizon \in Time :
+        MayReport(n, t, Listed(old), horizon) => \E v \in 1..current : Listed(v) = Listed(old) /\ TimeOf(v) > horizon
+
+THEOREM NoStepsLeadToAnOlderAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []NeverOlder
+THEOREM NoStepsLeadToAnExpiredReport == ColdSpec \/ WarmSpec \/ MovedSpec => []WithinHorizon
+THEOREM NoPowerCutBringsBackAnotherObject == ColdSpec \/ WarmSpec \/ MovedSpec => []OneObjectOnDisk
+=============================================================================
