@@ -25,7 +25,7 @@
 (***************************************************************************)
 EXTENDS Integers, Sequences, TLC
 
-CONSTANT Sector
+CONSTANTS Sector, Value, Epoch, RingSize, Request   \* sets of natural numbers
 
 VARIABLES
     slots,      \* the size of the ring
@@ -41,6 +41,7 @@ Max(S) == CHOOSE x \in S : \A y \in S : y <= x
 
 (* An image maps sectors to natural numbers.  Changes may also have Keep.  *)
 Keep == -1
+Changes == [Sector -> {Keep} \cup Value]
 NoChanges == [s \in Sector |-> Keep]
 Touched(changes) == {s \in Sector : changes[s] # Keep}
 Over(below, changes) == [s \in Sector |-> IF changes[s] = Keep THEN below[s] ELSE changes[s]]
@@ -134,26 +135,57 @@ Needed(g, S) ==
 Begin(r, g, S) ==
     /\ r \notin DOMAIN request
     /\ gateway[g].open
-    /\ request' = request @@ (r :> [at |-> g, admitted |-> g = epoch, needs |-> Needed(g, S)])
+    /\ request' = request @@ (r :> [at |-> g, sectors |-> S, admitted |-> g = epoch, needs |-> Needed(g, S)])
     /\ UNCHANGED <<slots, journal, epoch, maps, gateway>>
 
 (* A snapshot, or a read beside the writer, goes to the journal itself.    *)
 BeginRead(r) ==
     /\ r \notin DOMAIN request
     /\ journal # <<>>
-    /\ request' = request @@ (r :> [at |-> 0, admitted |-> TRUE, needs |-> Len(journal)])
+    /\ request' = request @@ (r :> [at |-> 0, sectors |-> Sector, admitted |-> TRUE, needs |-> Len(journal)])
     /\ UNCHANGED <<slots, journal, epoch, maps, gateway>>
 
 Known(r) == IF request[r].at = 0 THEN Len(journal) ELSE gateway[request[r].at].seq
 
-(* All values are from one image.  A flush has none.  A request that       *)
-(* fails is never answered.                                                *)
-Respond(r, n, values) ==
-    /\ r \in DOMAIN request
+(* All values are from one image, and of the sectors whose writes the      *)
+(* request has waited for.  A flush has no values.                         *)
+MayRespond(r, n, values) ==
     /\ request[r].admitted
     /\ request[r].needs <= n
     /\ n <= Known(r)
+    /\ Touched(values) \subseteq request[r].sectors
     /\ Over(ImageAt(n), values) = ImageAt(n)
+
+(* A request that fails is never answered.                                 *)
+Respond(r, n, values) ==
+    /\ r \in DOMAIN request
+    /\ MayRespond(r, n, values)
     /\ request' = [other \in DOMAIN request \ {r} |-> request[other]]
     /\ UNCHANGED <<slots, journal, epoch, maps, gateway>>
+
+-----------------------------------------------------------------------------
+Next ==
+    \/ \E origin \in [Sector -> Value], size \in RingSize : Create(origin, size)
+    \/ \E g \in Epoch : Claim(g)
+    \/ \E g \in DOMAIN gateway :
+           \/ Send(g) \/ Land(g) \/ Acknowledge(g)
+           \/ \E n \in DOMAIN journal : Load(g, n) \/ StoreMap(g, n)
+           \/ \E changes \in Changes : Write(g, changes)
+           \/ \E r \in Request, S \in SUBSET Sector : Begin(r, g, S)
+    \/ \E r \in Request : BeginRead(r)
+    \/ \E r \in DOMAIN request, n \in DOMAIN journal, values \in Changes : Respond(r, n, values)
+
+Spec == Init /\ [][Next]_vars
+
+(* The promises that need no history.  The journal only grows, so it is    *)
+(* enough to look at its last record.                                      *)
+Last == Len(journal)
+
+OneWriter == Last > 1 => journal[Last - 1].epoch <= journal[Last].epoch
+
+MapIsStored == Last > 0 => journal[Last].map \in maps
+
+(* A record changes the disk by its own writes alone, although it replaces *)
+(* an older record in the ring.                                            *)
+RecoversAll == [][Last > 0 /\ Last' > Last => ImageAt(Last)' = Over(ImageAt(Last), journal'[Last'].changes)]_vars
 =============================================================================

@@ -1,5 +1,6 @@
 """Simulated volumes: the unmutated server passes, by its history and by TLC, which refuses mutants."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,14 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     assert (outcome.found, verdict.status) == ((), "accepted"), verdict
     actions = manifests.read(spec_file("spec/volume/manifest.toml")).kinds
     assert [each for each in verdict.replay.never_taken if each.split()[0] in actions] == []
+
+
+@pytest.mark.deep
+def test_tlc_refuses_reads_that_claim_to_wait_for_no_sector(tmp_path: Path) -> None:
+    simulate(Case(3), RunPaths(tmp_path))
+    log = tmp_path / "volumes.ndjson"
+    log.write_text(re.sub(r'("event":"Begin".*"values":)\[.*?\]', rf"\1{[-1] * 16}", log.read_text()))
+    assert ".sectors" in refusals_of(verify(tmp_path, Options(jvms=1)))[0].explanation
 
 
 @pytest.mark.deep
