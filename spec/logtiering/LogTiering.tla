@@ -21,13 +21,17 @@
 (*  - Parts of bodies.  They are entries, too; that a head's parts outlive *)
 (*    an expiry is left to the restore drill and the simulation.           *)
 (*                                                                         *)
-(* LogTieringMC.tla states the promises.                                   *)
-(* The code is impl/components/logtier, and                                *)
-(* manifest.toml replays its events with these actions.                    *)
+(* The promises are at the end, and in LogTieringMC.tla.  The code is      *)
+(* impl/components/logtier, and manifest.toml replays its events with      *)
+(* these actions.                                                          *)
 (***************************************************************************)
-EXTENDS Integers, Sequences, TLC
+EXTENDS FiniteSets, Integers, Sequences, TLC
 
-CONSTANT Node
+CONSTANTS
+    Node, Key, Request,
+    Part,       \* the keys of the parts of bodies, which are named by their content
+    Term,
+    Number      \* the numbers of entries, and those of a term's runs
 
 VARIABLES
     log,        \* every entry that was appended; only those above `trimmed' can be fetched
@@ -81,17 +85,20 @@ Init ==
 -----------------------------------------------------------------------------
 (* The log.                                                                *)
 
-(* A writer decided on what it had read up to readAt.  The log knows only  *)
-(* the entries that it has not trimmed, and refuses what it cannot check.  *)
-(* A blind write, of a part, has readAt = -1.                              *)
+(* A writer decided on what it had read up to readAt.  The log may have    *)
+(* forgotten the entries that it has trimmed, and refuses what it cannot   *)
+(* check.  Only a part may be written blindly, as it never changes.        *)
+Blind == -1
+
 MayAppend(k, readAt, knownAbove) ==
-    \/ readAt = -1
+    \/ readAt = Blind /\ k \in Part
     \/ /\ readAt \in knownAbove..Len(log)
        /\ \A s \in (Max({readAt, knownAbove}) + 1)..Len(log) : log[s] # k
 
-Appended(k) == log' = Append(log, k) /\ UNCHANGED <<trimmed, lwm, originVars, node, clientVars>>
-
-AppendEntry(k, readAt) == MayAppend(k, readAt, trimmed) /\ Appended(k)
+AppendEntry(k, readAt, knownAbove) ==
+    /\ MayAppend(k, readAt, knownAbove)
+    /\ log' = Append(log, k)
+    /\ UNCHANGED <<trimmed, lwm, originVars, node, clientVars>>
 
 Release(s) ==
     /\ s <= Len(log)
@@ -160,10 +167,16 @@ Drop(r) ==
     /\ shipper' = [shipper EXCEPT ![r.term].pending = @ \ {r}, ![r.term].uploaded = @ \ {r}]
     /\ UNCHANGED <<logVars, stored, manifests, sent, node, clientVars>>
 
+RECURSIVE InOrder(_)
+InOrder(runs) ==
+    IF runs = {} THEN <<>>
+    ELSE LET r == CHOOSE r \in runs : \A other \in runs : r.first <= other.first IN <<r>> \o InOrder(runs \ {r})
+
 (* Uploads end in any order, but the HWM moves over a contiguous prefix.   *)
-Ship(t, new) ==
+Ship(t, runs) ==
+    LET new == InOrder(runs) IN
     /\ shipper[t].held # NotHeld
-    /\ Range(new) \subseteq shipper[t].uploaded
+    /\ runs \subseteq shipper[t].uploaded
     /\ \A i \in DOMAIN new : new[i].first = 1 + IF i = 1 THEN Hwm(Held(t)) ELSE new[i - 1].last
     /\ Send(t, [Held(t) EXCEPT !.runs = @ \o new])
 
@@ -171,6 +184,7 @@ Ship(t, new) ==
 Compact(t, r, i, j, floor) ==
     /\ shipper[t].held # NotHeld
     /\ r \in shipper[t].uploaded
+    /\ {i, j} \subseteq DOMAIN Held(t).runs
     /\ r.first = Held(t).runs[i].first /\ r.last = Held(t).runs[j].last
     /\ floor = Held(t).floor \/ (i = 1 /\ floor = r.last)
     /\ Send(t, [Held(t) EXCEPT !.floor = floor, !.runs = SubSeq(@, 1, i - 1) \o <<r>> \o SubSeq(@, j + 1, Len(@))])
@@ -250,4 +264,71 @@ GiveUp(o) ==
 Respond(o, s) ==
     /\ s \in request[o]..Len(log)
     /\ GiveUp(o)
+
+(* A read of key k at sequence number `at' returns the entry `found', or 0 *)
+(* for none.  An expiry also drops tombstones and unused parts, which are  *)
+(* not told from other entries here.                                       *)
+Read(k, at, found) ==
+    /\ at <= Len(log)
+    /\ found = Newest(k, at) \/ (found = 0 /\ Newest(k, at) <= Current.floor)
+    /\ UNCHANGED vars
+
+-----------------------------------------------------------------------------
+Terms == DOMAIN shipper
+Pending == UNION {shipper[t].pending : t \in Terms}
+Positions == 0..Len(log)
+
+LogNext ==
+    \/ \E k \in Key, readAt \in Blind..Len(log), knownAbove \in 0..trimmed : AppendEntry(k, readAt, knownAbove)
+    \/ \E s \in Positions : Release(s)
+    \/ \E n \in Node, s \in Positions : Trim(n, s)
+    \/ \E n \in Node, t \in Term : Elect(n, t)
+
+ShipperNext ==
+    \/ \E t \in Terms, v \in 0..Len(manifests) : Fence(t, v) \/ Hold(t, v)
+    \/ \E m \in sent : Manifest(m)
+    \/ \E r \in [first : DOMAIN log, last : DOMAIN log, term : Terms, number : Number] : Seal(r)
+    \/ \E r \in Pending : Upload(r) \/ Drop(r)
+    \/ \E t \in Terms, runs \in SUBSET Pending : Ship(t, runs)
+    \/ \E t \in Terms, r \in Pending, i \in Number, j \in Number, floor \in Positions : Compact(t, r, i, j, floor)
+    \/ \E t \in Terms, term \in Term, number \in Number : Collect(t, term, number)
+
+NodeNext ==
+    \E n \in Node :
+        \/ \E s \in Positions : Apply(n, s) \/ Purge(n, s) \/ Keep(n, s) \/ Rehydrate(n, s)
+        \/ \E v \in DOMAIN manifests : Advance(n, v)
+        \/ \E applied \in Positions, purged \in Positions : Crash(n, applied, purged)
+        \/ Checkpoint(n) \/ LoseDisk(n)
+
+ClientNext ==
+    \/ \E s \in Number : Acknowledge(s)
+    \/ \E o \in Request : Begin(o)
+    \/ \E o \in DOMAIN request : GiveUp(o)
+    \/ \E o \in DOMAIN request, s \in Positions : Respond(o, s)
+    \/ \E k \in Key, at \in Positions, found \in Positions : Read(k, at, found)
+
+Next == LogNext \/ ShipperNext \/ NodeNext \/ ClientNext
+
+Spec == Init /\ [][Next]_vars
+
+-----------------------------------------------------------------------------
+(* The promises that a replay checks in every state.                       *)
+
+HwmBelowLwm == Hwm(Current) <= lwm
+
+Chained == \A i \in DOMAIN Current.runs : Current.runs[i].first = 1 + IF i = 1 THEN 0 ELSE Current.runs[i - 1].last
+
+NamedIsStored == Range(Current.runs) \subseteq stored
+
+Previous == ManifestAt(Max({Len(manifests) - 1, 0}))
+
+OneShipper == Previous.term <= Current.term
+
+HwmOnlyRises == Hwm(Previous) <= Hwm(Current)
+
+(* By Chained and NamedIsStored, the origin has each entry up to the HWM   *)
+(* that has not expired.                                                   *)
+PurgedIsAtOrigin == \A n \in Node : node[n].purged <= Hwm(Current)
+
+Recoverable == trimmed <= Hwm(Current)
 =============================================================================

@@ -13,7 +13,7 @@
 (***************************************************************************)
 EXTENDS FiniteSets, Integers, Sequences
 
-CONSTANTS Page, Transaction, UpdatesMax, CrashesMax
+CONSTANTS Page, Transaction
 
 VARIABLES
     wal,         \* the records; an LSN is a place in it
@@ -24,10 +24,9 @@ VARIABLES
     active,      \* [Transaction -> the LSN of its next update to undo, 0 if none is left, or Idle]
     checkpoint,  \* the length of the WAL and the two tables, as last saved
     phase,       \* "run", "down", "redo" or "undo"
-    redoing,     \* the next LSN to redo
-    crashes
+    redoing      \* the next LSN to redo
 
-vars == <<wal, forced, disk, pool, dirty, active, checkpoint, phase, redoing, crashes>>
+vars == <<wal, forced, disk, pool, dirty, active, checkpoint, phase, redoing>>
 
 Idle == -1
 Max(S) == IF S = {} THEN 0 ELSE CHOOSE x \in S : \A y \in S : y <= x
@@ -45,7 +44,7 @@ Init ==
     /\ disk = [p \in Page |-> [value |-> 0, lsn |-> 0]] /\ pool = disk
     /\ dirty = Clean /\ active = NoneActive
     /\ checkpoint = [lsn |-> 0, dirty |-> Clean, active |-> NoneActive]
-    /\ phase = "run" /\ redoing = 0 /\ crashes = 0
+    /\ phase = "run" /\ redoing = 0
 
 (* Log a change, and make it in the pool.                                  *)
 Change(record) ==
@@ -56,7 +55,7 @@ Change(record) ==
 End(kind, t) ==
     /\ wal' = Append(wal, Record(kind, t, 0, 0, 0, 0))
     /\ active' = [active EXCEPT ![t] = Idle]
-    /\ UNCHANGED <<forced, disk, pool, dirty, checkpoint, phase, redoing, crashes>>
+    /\ UNCHANGED <<forced, disk, pool, dirty, checkpoint, phase, redoing>>
 
 -----------------------------------------------------------------------------
 (* Open transactions write different pages, and no id is used again.       *)
@@ -66,14 +65,14 @@ Update(t, p) ==
     /\ \A other \in Transaction \ {t} : pool[p].value = other => active[other] = Idle
     /\ Change(Record("update", t, p, pool[p].value, t, Max({active[t], 0})))
     /\ active' = [active EXCEPT ![t] = Len(wal')]
-    /\ UNCHANGED <<forced, disk, checkpoint, phase, redoing, crashes>>
+    /\ UNCHANGED <<forced, disk, checkpoint, phase, redoing>>
 
 Commit(t) == phase = "run" /\ active[t] # Idle /\ End("commit", t)
 
 Force ==
     /\ phase # "down"
     /\ forced' = Len(wal)
-    /\ UNCHANGED <<wal, disk, pool, dirty, active, checkpoint, phase, redoing, crashes>>
+    /\ UNCHANGED <<wal, disk, pool, dirty, active, checkpoint, phase, redoing>>
 
 (* The rule of the write-ahead log.                                        *)
 Flush(p) ==
@@ -81,17 +80,17 @@ Flush(p) ==
     /\ pool[p].lsn <= forced
     /\ disk' = [disk EXCEPT ![p] = pool[p]]
     /\ dirty' = IF phase = "redo" THEN dirty ELSE [dirty EXCEPT ![p] = 0]
-    /\ UNCHANGED <<wal, forced, pool, active, checkpoint, phase, redoing, crashes>>
+    /\ UNCHANGED <<wal, forced, pool, active, checkpoint, phase, redoing>>
 
 Checkpoint ==
     /\ phase = "run" /\ forced = Len(wal)
     /\ checkpoint' = [lsn |-> Len(wal), dirty |-> dirty, active |-> active]
-    /\ UNCHANGED <<wal, forced, disk, pool, dirty, active, phase, redoing, crashes>>
+    /\ UNCHANGED <<wal, forced, disk, pool, dirty, active, phase, redoing>>
 
 Crash ==
     /\ \E kept \in forced..Len(wal) : wal' = SubSeq(wal, 1, kept) /\ forced' = kept
     /\ pool' = disk /\ dirty' = Clean /\ active' = NoneActive
-    /\ phase' = "down" /\ redoing' = 0 /\ crashes' = crashes + 1
+    /\ phase' = "down" /\ redoing' = 0
     /\ UNCHANGED <<disk, checkpoint>>
 
 -----------------------------------------------------------------------------
@@ -114,7 +113,7 @@ Analyse ==
     /\ active' = [t \in Transaction |-> UndoNext(t)]
     /\ redoing' = Min(({dirty'[p] : p \in Page} \ {0}) \cup {Len(wal) + 1})
     /\ phase' = "redo"
-    /\ UNCHANGED <<wal, forced, disk, pool, checkpoint, crashes>>
+    /\ UNCHANGED <<wal, forced, disk, pool, checkpoint>>
 
 (* History is repeated, that of losers too.  A page that already has the   *)
 (* change is left alone.                                                   *)
@@ -129,7 +128,7 @@ Redo ==
                THEN [pool EXCEPT ![wal[redoing].page] = [value |-> wal[redoing].after, lsn |-> redoing]]
                ELSE pool
     /\ IF redoing < Len(wal) THEN redoing' = redoing + 1 /\ phase' = phase ELSE redoing' = 0 /\ phase' = "undo"
-    /\ UNCHANGED <<wal, forced, disk, dirty, active, checkpoint, crashes>>
+    /\ UNCHANGED <<wal, forced, disk, dirty, active, checkpoint>>
 
 (* The compensation points past the update, which is thus undone once.     *)
 Undo(t) ==
@@ -137,22 +136,20 @@ Undo(t) ==
     /\ LET update == wal[active[t]]
        IN  /\ Change(Record("compensation", t, update.page, 0, update.before, update.next))
            /\ active' = [active EXCEPT ![t] = update.next]
-    /\ UNCHANGED <<forced, disk, checkpoint, phase, redoing, crashes>>
+    /\ UNCHANGED <<forced, disk, checkpoint, phase, redoing>>
 
 Abort(t) == phase = "undo" /\ active[t] = 0 /\ End("abort", t)
 
 Resume ==
     /\ phase = "undo" /\ active = NoneActive
     /\ phase' = "run"
-    /\ UNCHANGED <<wal, forced, disk, pool, dirty, active, checkpoint, redoing, crashes>>
+    /\ UNCHANGED <<wal, forced, disk, pool, dirty, active, checkpoint, redoing>>
 
 Next ==
-    \/ \E t \in Transaction :
-           \/ Commit(t) \/ Undo(t) \/ Abort(t)
-           \/ \E p \in Page : crashes = 0 /\ Cardinality(Of("update")) < UpdatesMax /\ Update(t, p)
+    \/ \E t \in Transaction, p \in Page : Update(t, p)
+    \/ \E t \in Transaction : Commit(t) \/ Undo(t) \/ Abort(t)
     \/ \E p \in Page : Flush(p)
-    \/ Force \/ Checkpoint \/ Analyse \/ Redo \/ Resume
-    \/ crashes < CrashesMax /\ Crash
+    \/ Force \/ Checkpoint \/ Crash \/ Analyse \/ Redo \/ Resume
 
 Spec == Init /\ [][Next]_vars
 

@@ -30,7 +30,7 @@ from tracegen.systems.amberio.sim.transport import open_bucket
 class LogModel:
     """A record of the entries that the shared log has accepted, against which clients' results are checked.
 
-    The model also checks the invariants of LogTieringMC.tla, for the many runs that TLC does not replay.
+    The model also checks the invariants of LogTiering.tla, for the many runs that TLC does not replay.
 
     Attributes:
         problems: A description of each violation that was found.

@@ -1,5 +1,6 @@
 """The simulated log tier: the unmutated server passes, by its own checks and by TLC, which refuses mutants."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -32,6 +33,14 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     assert (one.root / "log.ndjson").read_bytes() == (other.root / "log.ndjson").read_bytes()
     verdict = verify(one.root, Options(jvms=1))
     assert (outcome.found, verdict.status, verdict.replay.never_taken) == ((), "accepted", []), verdict
+
+
+@pytest.mark.deep
+def test_tlc_refuses_heads_that_claim_to_need_no_check_for_conflicts(tmp_path: Path) -> None:
+    simulate(Case(5), RunPaths(tmp_path))
+    log = tmp_path / "log.ndjson"
+    log.write_text(re.sub(r'"read_at":\d+', '"read_at":-1', log.read_text()))
+    assert r"k \in Part" in refusals_of(verify(tmp_path, Options(jvms=1)))[0].explanation
 
 
 @pytest.mark.deep
