@@ -28,9 +28,8 @@
 EXTENDS FiniteSets, Integers, Sequences, TLC
 
 CONSTANTS
-    Node, Key, Request,
-    Part,       \* the keys of the parts of bodies, which are named by their content
-    Term,
+    Node, Request, Term,
+    Key,        \* a set of strings
     Number      \* the numbers of entries, and those of a term's runs
 
 VARIABLES
@@ -85,13 +84,16 @@ Init ==
 -----------------------------------------------------------------------------
 (* The log.                                                                *)
 
+(* The parts of bodies have keys of their own, which name their content.   *)
+IsPart(k) == Len(k) > 3 /\ SubSeq(k, 1, 3) = "/x/"
+
 (* A writer decided on what it had read up to readAt.  The log may have    *)
 (* forgotten the entries that it has trimmed, and refuses what it cannot   *)
 (* check.  Only a part may be written blindly, as it never changes.        *)
 Blind == -1
 
 MayAppend(k, readAt, knownAbove) ==
-    \/ readAt = Blind /\ k \in Part
+    \/ readAt = Blind /\ IsPart(k)
     \/ /\ readAt \in knownAbove..Len(log)
        /\ \A s \in (Max({readAt, knownAbove}) + 1)..Len(log) : log[s] # k
 

@@ -18,7 +18,7 @@ VARIABLES
 
 all == <<vars, basis, begun, replies>>
 
-AnyKey == CHOOSE k \in Key \ Part : TRUE
+AnyKey == CHOOSE k \in Key : ~IsPart(k)
 Writes(k, s) == SelectSeq([i \in 1..s |-> i], LAMBDA i : log[i] = k)
 
 RecordBasis ==
@@ -92,7 +92,7 @@ Linearizable == [][Linear!Next]_(Linear!linearVars)
 ReadsAreExact ==
     \A n \in Node, k \in Key : \A at \in Current.floor..node[n].applied : Found(n, Current, k, at) = Newest(k, at)
 
-NoLostUpdate == \A s \in DOMAIN log : log[s] \notin Part => basis[s] = Newest(log[s], s - 1)
+NoLostUpdate == \A s \in DOMAIN log : ~IsPart(log[s]) => basis[s] = Newest(log[s], s - 1)
 
 THEOREM OnlyWhatIsReleasedIsShipped == ColdSpec \/ ReleasedSpec \/ ShippedSpec => []HwmBelowLwm
 THEOREM TheOriginHasNoGapAndNoOverlap ==

@@ -40,7 +40,7 @@ def test_tlc_refuses_heads_that_claim_to_need_no_check_for_conflicts(tmp_path: P
     simulate(Case(5), RunPaths(tmp_path))
     log = tmp_path / "log.ndjson"
     log.write_text(re.sub(r'"read_at":\d+', '"read_at":-1', log.read_text()))
-    assert r"k \in Part" in refusals_of(verify(tmp_path, Options(jvms=1)))[0].explanation
+    assert "SubSeq(k, 1, 3)" in refusals_of(verify(tmp_path, Options(jvms=1)))[0].explanation
 
 
 @pytest.mark.deep
