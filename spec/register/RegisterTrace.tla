@@ -64,9 +64,9 @@ ClaimRequest(e) ==
 
 ClaimChange(e) == WithSupplied(ClaimRequest(e), NoHead, Claim_outcome(e), Claim_deleted(e))
 
-(* A claim whose sync failed takes effect if the next start finds it, and its node may have used  *)
-(* higher ballots by then.  No request was sent, so it is a Claim that asks for no `next`, and    *)
-(* then a late Promise of `next` by the claimant's own acceptor.  PromiseNext is that second step. *)
+(* A claim whose sync failed takes effect if the next start finds it, and its node may have used *)
+(* higher ballots by then.  No request was sent, so it is a Claim that asks for no `next`, and   *)
+(* then a late Promise of `next` by the claimant's own acceptor: the event PromiseNext.          *)
 ClaimNext(e) ==
     IF Claim_is_unsent(e) /\ Claim_next(e) <= used[Claim_node(e)] THEN None ELSE Claim_next(e)
 
