@@ -79,6 +79,7 @@ class Upgrades(Job):
                 self._trace_finalize(members)
                 await self._prepare(others)
                 self._context.tracer.emit(events.EnterVersion(NEWEST, members))
+                self._context.tracer.flush()  # or a node that is killed now restarts in a version without this event
                 await self._version.enter(NEWEST)
                 await self._ask_all(others)  # so that they have entered it when this returns; the rest follow later
         return Finalized(before, NEWEST)

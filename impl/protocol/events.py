@@ -69,6 +69,7 @@ class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start", omit_de
     cluster_id: str
     nodes: NodeIds
     share: Annotated[float | None, Meta(description="of the paths that are traced, if not all")] = None
+    cluster_version: Annotated[int, Meta(ge=1, description="the cluster version in which the node starts")] = 1
 
 
 class Stop(msgspec.Struct, frozen=True, tag_field="event", tag="Stop"):

@@ -62,7 +62,7 @@ def tag(event: events.TraceEvent) -> str:
 
 def opened(directory: Path, incarnation: int = 1) -> FileTrace:
     tracer = FileTrace(directory, NODE, incarnation, lambda: NOW_MS, lambda number, disk: None)
-    tracer.start("c1", ("n1", "n2"))
+    tracer.start("c1", ("n1", "n2"), 1)
     return tracer
 
 
@@ -235,7 +235,7 @@ def test_events_are_released_for_pruning_only_after_they_are_in_the_trace_file(t
         emitted.append(number)
 
     tracer = FileTrace(tmp_path, NODE, 1, lambda: NOW_MS, flushed)
-    tracer.start("c1", ("n1",))
+    tracer.start("c1", ("n1",), 1)
     for number in range(1, 5):
         tracer.emit_durable(msgspec.json.encode(promise(number)), number)
         if number % 2 == 0:
@@ -295,7 +295,7 @@ def test_a_trace_that_rotates_is_completed_even_if_its_earlier_segments_are_gone
     with tempfile.TemporaryDirectory() as name:
         directory, durable = Path(name), durable_events(5)
         tracer = FileTrace(directory, NODE, 1, lambda: NOW_MS, lambda number, disk: None, bytes_max=2**14)
-        tracer.start("c1", ("n1", "n2"))
+        tracer.start("c1", ("n1", "n2"), 1)
         for number, encoded in durable[:flushed]:
             tracer.emit_durable(encoded, number)
         for _ in range(volatile):

@@ -199,9 +199,10 @@ class FileTrace:
         # bounded by TOUCHED_MAX, or else by the trace, which has a line for each
         self._touched: set[str] = set()
 
-    def start(self, cluster_id: str, nodes: tuple[str, ...]) -> None:
+    def start(self, cluster_id: str, nodes: tuple[str, ...], cluster_version: int) -> None:
         """Write and flush the Start event, which must be the first line of the trace."""
-        self._writer.add(_encode(events.Start(events.SCHEMA, cluster_id, nodes, self._share)), self._now_ms())
+        started = events.Start(events.SCHEMA, cluster_id, nodes, self._share, cluster_version)
+        self._writer.add(_encode(started), self._now_ms())
         self.flush()
         self.rotate()  # or a node that keeps restarting might never delete anything
 

@@ -438,7 +438,7 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
         share=settings.trace.traced_share,
         bytes_max=settings.trace.bytes_max if settings.trace.is_continuous else None,
     )
-    tracer.start(start.cluster.cluster_id, start.cluster.node_ids)
+    tracer.start(start.cluster.cluster_id, start.cluster.node_ids, store.records.version)
     return tracer
 
 

@@ -41,7 +41,7 @@ async def serve(directory: Path, commits: int) -> None:
     tracer = FileTrace(
         directory, NODE, store.records.incarnation, lambda: time.time_ns() // 1_000_000, store.disks.prune_events
     )
-    tracer.start("c1", (NODE,))
+    tracer.start("c1", (NODE,), 1)
     store.start(asyncio.get_running_loop(), tracer)
     first = await store.records.reserve_rounds(1000)
     print("rounds", first, flush=True)
