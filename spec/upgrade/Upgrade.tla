@@ -14,11 +14,18 @@
 (* The code is in impl/protocol/upgrade.py, impl/cluster/version.py and    *)
 (* impl/node/upgrades.py. manifest.toml replays their events.              *)
 (***************************************************************************)
-EXTENDS Naturals, FiniteSets
+EXTENDS Naturals, FiniteSets, TLC
 
-CONSTANTS Node, LossesMax
+CONSTANTS
+    Node,
+    Founders,     \* the members in epoch 0
+    Epoch,        \* the numbers of the later memberships
+    FirstVersion, \* 1, or 2 for a new cluster, which begins in the state in which an upgrade ends
+    LossesMax
 
 VARIABLES
+    membership,   \* for each epoch so far: the members, which exclude spares and dead nodes
+    epoch,        \* for each node: the epoch that it is in
     release,      \* for each node: the newest version that its installed release supports
     running,      \* the nodes that are up
     prepared,     \* for each node: the version whose format its disk has
@@ -28,19 +35,23 @@ VARIABLES
     lost,         \* the nodes that have lost a disk
     misread       \* the nodes that have got a frame that their release does not know
 
-vars == <<release, running, prepared, version, confirmed, isRequested, lost, misread>>
+ofMembers == <<membership, epoch>>
+vars == <<membership, epoch, release, running, prepared, version, confirmed, isRequested, lost, misread>>
 
 Undecided == 0
 Max(S) == CHOOSE x \in S : \A y \in S : y <= x
+Members(n) == membership[epoch[n]]
 AllUpgraded == running = Node /\ \A n \in Node : release[n] = 2
 
 Init ==
-    /\ release = [n \in Node |-> 1]
+    /\ membership = (0 :> Founders)
+    /\ epoch = [n \in Node |-> 0]
+    /\ release = [n \in Node |-> FirstVersion]
     /\ running = Node
-    /\ prepared = [n \in Node |-> 1]
-    /\ version = [n \in Node |-> 1]
+    /\ prepared = [n \in Node |-> FirstVersion]
+    /\ version = [n \in Node |-> FirstVersion]
     /\ confirmed = [n \in Node |-> {}]
-    /\ isRequested = FALSE
+    /\ isRequested = (FirstVersion = 2)
     /\ lost = {}
     /\ misread = {}
 
@@ -51,12 +62,12 @@ Stop(n) ==
     /\ n \in running
     /\ running' = running \ {n}
     /\ confirmed' = [confirmed EXCEPT ![n] = {}]
-    /\ UNCHANGED <<release, prepared, version, isRequested, lost, misread>>
+    /\ UNCHANGED <<ofMembers, release, prepared, version, isRequested, lost, misread>>
 
 Install(n, newest) ==
     /\ n \notin running
     /\ release' = [release EXCEPT ![n] = newest]
-    /\ UNCHANGED <<running, prepared, version, confirmed, isRequested, lost, misread>>
+    /\ UNCHANGED <<ofMembers, running, prepared, version, confirmed, isRequested, lost, misread>>
 
 LoseDisk(n) ==
     /\ n \notin running
@@ -64,7 +75,7 @@ LoseDisk(n) ==
     /\ lost' = lost \cup {n}
     /\ prepared' = [prepared EXCEPT ![n] = 1]
     /\ version' = [version EXCEPT ![n] = Undecided]
-    /\ UNCHANGED <<release, running, confirmed, isRequested, misread>>
+    /\ UNCHANGED <<ofMembers, release, running, confirmed, isRequested, misread>>
 
 (***************************************************************************)
 (* A node with an empty disk takes the version of the nodes that answer    *)
@@ -78,51 +89,66 @@ Start(n, answering) ==
     /\ running' = running \cup {n}
     /\ version' = [version EXCEPT ![n] = Max({1, @} \cup {version[m] : m \in answering})]
     /\ prepared' = [prepared EXCEPT ![n] = Max({@, version'[n]})]
-    /\ UNCHANGED <<release, confirmed, isRequested, lost, misread>>
+    /\ UNCHANGED <<ofMembers, release, confirmed, isRequested, lost, misread>>
+
+(***************************************************************************)
+(* Node n enters epoch k. Membership.tla says how the members change. Here *)
+(* they may change in any way, provided that all nodes agree on each       *)
+(* epoch.                                                                  *)
+(***************************************************************************)
+Enter(n, k, members) ==
+    /\ k \in DOMAIN membership => members = membership[k]
+    /\ membership' = (k :> members) @@ membership
+    /\ epoch' = [epoch EXCEPT ![n] = k]
+    /\ UNCHANGED <<release, running, prepared, version, confirmed, isRequested, lost, misread>>
 
 (***************************************************************************)
 (* Finalizing. Any node that has prepared asks the others to, so the crash *)
 (* of the one that the operator asked does not stop it.                    *)
 (***************************************************************************)
-FinalizeUpgrade(n, members) ==
-    /\ \A m \in members : m \in running /\ release[m] = 2
+FinalizeUpgrade(n) ==
+    /\ \A m \in Members(n) \cup {n} : m \in running /\ release[m] = 2
     /\ isRequested' = TRUE
     /\ prepared' = [prepared EXCEPT ![n] = 2]
     /\ confirmed' = [confirmed EXCEPT ![n] = @ \cup {n}]
-    /\ UNCHANGED <<release, running, version, lost, misread>>
+    /\ UNCHANGED <<ofMembers, release, running, version, lost, misread>>
 
 PrepareVersion(n, m) ==
     /\ n \in running /\ prepared[n] = 2
     /\ m \in running /\ release[m] = 2
     /\ prepared' = [prepared EXCEPT ![m] = 2]
     /\ confirmed' = [confirmed EXCEPT ![n] = @ \cup {m}]
-    /\ UNCHANGED <<release, running, version, isRequested, lost, misread>>
+    /\ UNCHANGED <<ofMembers, release, running, version, isRequested, lost, misread>>
 
-EnterVersion(n, members) ==
-    /\ members \subseteq confirmed[n]
+EnterVersion(n) ==
+    /\ Members(n) \subseteq confirmed[n]
+    /\ n \in confirmed[n]  \* n itself may have left the cluster
     /\ version' = [version EXCEPT ![n] = 2]
-    /\ UNCHANGED <<release, running, prepared, confirmed, isRequested, lost, misread>>
+    /\ UNCHANGED <<ofMembers, release, running, prepared, confirmed, isRequested, lost, misread>>
 
 (***************************************************************************)
-(* Node n gets a frame of version v, and follows that.  The first guard is *)
-(* the handshake. It keeps out a node that was given the earlier release   *)
-(* together with an empty disk.                                            *)
+(* Node n gets a frame from m, and follows its version. The first guard is *)
+(* the handshake. It keeps out a node with the earlier release that has an *)
+(* empty disk, or that was not a member.                                   *)
 (***************************************************************************)
-LearnVersion(n, v) ==
-    /\ release[n] >= v
-    /\ n \in running
-    /\ misread' = IF v > release[n] THEN misread \cup {n} ELSE misread
-    /\ version' = [version EXCEPT ![n] = Max({@, v})]
-    /\ prepared' = [prepared EXCEPT ![n] = Max({@, v})]
-    /\ UNCHANGED <<release, running, confirmed, isRequested, lost>>
+LearnVersion(n, m) ==
+    /\ release[n] >= version[m]
+    /\ n \in running /\ m \in running
+    /\ misread' = IF version[m] > release[n] THEN misread \cup {n} ELSE misread
+    /\ version' = [version EXCEPT ![n] = Max({@, version[m]})]
+    /\ prepared' = [prepared EXCEPT ![n] = Max({@, version[m]})]
+    /\ UNCHANGED <<ofMembers, release, running, confirmed, isRequested, lost>>
 
 Progress ==
-    \E n \in Node : EnterVersion(n, Node) \/ \E m \in running : PrepareVersion(n, m) \/ LearnVersion(n, version[m])
+    \/ \E n \in Node : EnterVersion(n)
+    \/ \E n, m \in Node : PrepareVersion(n, m) \/ LearnVersion(n, m)
 
 Next ==
     \/ Progress
-    \/ \E n \in Node : Stop(n) \/ LoseDisk(n) \/ FinalizeUpgrade(n, Node)
-    \/ \E n \in Node : (\E newest \in {1, 2} : Install(n, newest)) \/ (\E some \in SUBSET Node : Start(n, some))
+    \/ \E n \in Node : Stop(n) \/ LoseDisk(n) \/ FinalizeUpgrade(n)
+    \/ \E n \in Node, newest \in {1, 2} : Install(n, newest)
+    \/ \E n \in Node, answering \in SUBSET Node : Start(n, answering)
+    \/ \E n \in Node, k \in Epoch, members \in SUBSET Node : Enter(n, k, members)
 
 Spec == Init /\ [][Next]_vars /\ WF_vars(Progress)
 -----------------------------------------------------------------------------
@@ -130,8 +156,11 @@ NoUnknownFrameIsRead == misread = {}
 
 NoUnknownDiskIsOpened == \A n \in running : prepared[n] <= release[n]
 
-(* Whatever one node may write anywhere, all nodes that have kept their disks can read. *)
-NoUnknownFormatIsWritten == \A n \in running \ lost, m \in Node : version[m] <= release[n]
+(* Whatever one node may write anywhere, all members that have kept their disks can read. *)
+(* These are the members of one epoch: that in which the upgrade was finalized.           *)
+NoUnknownFormatIsWritten ==
+    \E k \in DOMAIN membership :
+        \A n \in (membership[k] \cap running) \ lost, m \in Node : version[m] <= release[n]
 
 RollbackIsPossibleUntilFinalize == ~isRequested => \A n \in Node : prepared[n] = 1 /\ version[n] <= 1
 
