@@ -3,49 +3,70 @@
 (* How nodes save the checkpoint at an origin (impl/services/recovery).    *)
 (* Any node saves, with no lock and no clock.                              *)
 (*                                                                         *)
-(* The manifest has a sequence number and sections. A section is a record  *)
-(* [name, number, content], and names chunks. A chunk is a pair of the     *)
-(* number of the section for which it was written, and a name.             *)
+(* The manifest has a sequence number and sections, and each section names *)
+(* chunks. A chunk is a pair of the number of the section for which it was *)
+(* written, and a digest. A section that the manifest lacks has the number *)
+(* 0.                                                                      *)
 (*                                                                         *)
 (* This module has the rules that nodes follow, and the origin's responses *)
-(* are arguments of its actions. CheckpointMC adds the origin and a table  *)
-(* with its files, and checks that the origin alone is always enough.      *)
-(* checkpoint.toml replays traces.                                         *)
+(* are arguments of its actions. CheckpointMC takes all steps of Next, and *)
+(* states what the promises assume of the origin. CheckpointTableMC adds   *)
+(* the contents of a section. checkpoint.toml replays traces.              *)
 (***************************************************************************)
-EXTENDS Naturals, TLC
+EXTENDS Naturals, FiniteSets, TLC
 
-VARIABLES saver,     \* by node and name of a section: the save in progress
-          known,     \* by node: the highest sequence number that it has read or published
-          removals,  \* the deletions that wait for a save, as records [node, id, stage]
-          reports,   \* what all nodes have seen of published sections; only the invariants read this
-          isRewound  \* whether somebody has put an earlier manifest back at the origin
+CONSTANTS Node, Name, Number, Content, Digest, ETag, RemovalId
 
-vars == <<saver, known, removals, reports, isRewound>>
+VARIABLES saver,      \* by node and name of a section: the save in progress
+          seen,       \* by node: the manifests that it has read or published
+          published,  \* the sections of these manifests
+          chunksOf,   \* by section: the chunks that it names
+          collected,  \* pairs of a section and a chunk that was deleted because that section did not name it
+          removals,   \* the deletions that wait for a save, as records [node, id, stage]
+          isRewound   \* whether somebody has put an earlier manifest back at the origin
+
+vars == <<saver, seen, published, chunksOf, collected, removals, isRewound>>
+
+Chunk == (Number \ {0}) \X Digest
+Section == [name : Name, number : Number, content : Content]
+Manifest == [sequence : Number, sections : SUBSET Section, etag : ETag]
 
 Idle == [step |-> "idle"]
 SaverOf(n, name) == IF <<n, name>> \in DOMAIN saver THEN saver[n, name] ELSE Idle
-KnownTo(n) == IF n \in DOMAIN known THEN known[n] ELSE 0
-Learn(n, sequence) == known' = IF sequence > KnownTo(n) THEN (n :> sequence) @@ known ELSE known
+Has(m, s) == IF s.number = 0 THEN \A t \in m.sections : t.name # s.name ELSE s \in m.sections
 
-(* Reports on old sections are dropped, so that the cost of a replay is linear. *)
-SectionsKept == 16
-Report(section, named, garbage) == [section |-> section, named |-> named, garbage |-> garbage]
-IsLongBefore(s, t) == s.name = t.name /\ s.number + SectionsKept < t.number
-Add(new) == reports' = new \cup {r \in reports : \A q \in new : ~IsLongBefore(r.section, q.section)}
+(* Old manifests and sections are forgotten, so that the cost of a replay is linear. *)
+Kept == 16
+IsLongBefore(s, t) == s.name = t.name /\ s.number + Kept < t.number
+Newest(manifests) == {m \in manifests : Cardinality({k \in manifests : k.sequence > m.sequence}) < Kept}
+IsPublished(s) == s \in published \/ \E t \in published : IsLongBefore(s, t)
 
-Init == saver = [k \in {} |-> Idle] /\ known = [n \in {} |-> 0] /\ removals = {} /\ reports = {} /\ isRewound = FALSE
+See(n, m) ==
+    /\ seen' = [seen EXCEPT ![n] = Newest(@) \cup {m}]
+    /\ published' = m.sections \cup {s \in published : \A t \in m.sections : ~IsLongBefore(s, t)}
 
-ReadManifest(n, sequence, sections, rewound) ==
-    /\ Learn(n, sequence)
-    /\ Add({Report(s, {}, {}) : s \in sections})
+(* The node that builds a section and all nodes that use it must agree on its chunks. *)
+Describe(s, named) ==
+    /\ s \in DOMAIN chunksOf => named = chunksOf[s]
+    /\ chunksOf' = [t \in {u \in DOMAIN chunksOf : ~IsLongBefore(u, s)} |-> chunksOf[t]] @@ (s :> named)
+
+Init ==
+    /\ saver = [k \in {} |-> Idle] /\ seen = [n \in Node |-> {}] /\ chunksOf = [s \in {} |-> {}]
+    /\ published = {} /\ collected = {} /\ removals = {} /\ isRewound = FALSE
+
+ReadManifest(n, m, rewound) ==
+    /\ See(n, m)
     /\ isRewound' = (isRewound \/ rewound)
-    /\ UNCHANGED <<saver, removals>>
+    /\ UNCHANGED <<saver, chunksOf, collected, removals>>
 
-(* The base is chosen before the registers are read. After a crash or a failure, a save *)
-(* begins here again.                                                                   *)
+(* The base is published before the registers are read, so its successor has later contents. *)
+(* A node that finds the base damaged shares none of its chunks. After a crash or a failure, *)
+(* a save begins here again.                                                                 *)
 TakeSection(n, base, named) ==
+    /\ IF base.number = 0 THEN named = {} ELSE IsPublished(base)
+    /\ IF named = {} THEN UNCHANGED chunksOf ELSE Describe(base, named)
     /\ saver' = (<<n, base.name>> :> [step |-> "upload", base |-> base, named |-> named]) @@ saver
-    /\ UNCHANGED <<known, removals, reports, isRewound>>
+    /\ UNCHANGED <<seen, published, collected, removals, isRewound>>
 
 (* A chunk is shared only with the predecessor, and otherwise named after the new section. *)
 UploadSection(n, new, named, uploaded) ==
@@ -53,22 +74,21 @@ UploadSection(n, new, named, uploaded) ==
     /\ new.number = saver[n, new.name].base.number + 1
     /\ \A c \in uploaded : c[1] = new.number
     /\ named \subseteq saver[n, new.name].named \cup uploaded
-    /\ saver' = [saver EXCEPT ![n, new.name] = [step |-> "publish", base |-> @.base, new |-> new, named |-> named]]
-    /\ UNCHANGED <<known, removals, reports, isRewound>>
+    /\ Describe(new, named)
+    /\ saver' = [saver EXCEPT ![n, new.name] = [step |-> "publish", base |-> @.base, new |-> new]]
+    /\ UNCHANGED <<seen, published, collected, removals, isRewound>>
 
-(* Each change is a pair of a section in the manifest that If-Match has replaced, and its *)
-(* successor.                                                                             *)
-PublishManifest(n, sequence, changes) ==
-    /\ \A c \in changes : SaverOf(n, c[2].name).step = "publish"
-    /\ \A c \in changes : c[1] = saver[n, c[2].name].base
-    /\ \A c \in changes : c[2] = saver[n, c[2].name].new
-    /\ saver' = [k \in DOMAIN saver \ {<<n, c[2].name>> : c \in changes} |-> saver[k]]
-    /\ Learn(n, sequence)
-    /\ Add({Report(c[2], saver[n, c[2].name].named, {}) : c \in changes})
-    /\ UNCHANGED <<removals, isRewound>>
+(* A write with If-Match has replaced the manifest `old`, and changed the sections in `names`. *)
+PublishManifest(n, old, names, etag) ==
+    /\ \A name \in names : SaverOf(n, name).step = "publish"
+    /\ \A name \in names : Has(old, saver[n, name].base)
+    /\ See(n, [sequence |-> old.sequence + 1, etag |-> etag,
+               sections |-> {s \in old.sections : s.name \notin names} \cup {saver[n, name].new : name \in names}])
+    /\ saver' = [k \in DOMAIN saver \ ({n} \X names) |-> saver[k]]
+    /\ UNCHANGED <<chunksOf, collected, removals, isRewound>>
 
 (* From here on, a change that waits for the checkpoint is answered. *)
-NoteManifest(n, sequence) == sequence <= KnownTo(n) /\ UNCHANGED vars
+NoteManifest(n, sequence) == (\E m \in seen[n] : sequence <= m.sequence) /\ UNCHANGED vars
 
 (* From here on, a write-through that needs this generation of the settings is acknowledged. *)
 (* A recovery also accepts a checkpoint that was left at a former origin, until a pointer    *)
@@ -77,16 +97,18 @@ RelyOnSettings(generation, saved) == (\A g \in saved : generation <= g) /\ UNCHA
 
 (* A chunk with a higher number may belong to a manifest that is on its way. *)
 CollectChunks(section, named, garbage) ==
+    /\ IsPublished(section)
+    /\ Describe(section, named)
     /\ garbage \cap named = {}
     /\ \A c \in garbage : c[1] <= section.number
-    /\ Add({Report(section, named, garbage)})
-    /\ UNCHANGED <<saver, known, removals, isRewound>>
+    /\ collected' = {g \in collected : ~IsLongBefore(g[1], section)} \cup {<<section, c>> : c \in garbage}
+    /\ UNCHANGED <<saver, seen, published, removals, isRewound>>
 
 -----------------------------------------------------------------------------
 (* The server does not read tables, so the shipment of a deletion waits for a save that began *)
 (* after the deletion.                                                                        *)
 Removal(n, id, stage) == [node |-> n, id |-> id, stage |-> stage]
-SetRemovals(new) == removals' = new /\ UNCHANGED <<saver, known, reports, isRewound>>
+SetRemovals(new) == removals' = new /\ UNCHANGED <<saver, seen, published, chunksOf, collected, isRewound>>
 Advanced(n, from, to) == {IF r = Removal(n, r.id, from) THEN Removal(n, r.id, to) ELSE r : r \in removals}
 
 DeferRemoval(n, id) == SetRemovals(removals \cup {Removal(n, id, "deferred")})
@@ -95,15 +117,15 @@ EndSave(n) == SetRemovals(Advanced(n, "saving", "saved"))
 ShipRemoval(n, id) == Removal(n, id, "saved") \in removals /\ SetRemovals({r \in removals : r.id # id})
 
 Next ==
-    \/ \E n, sequence, sections, rewound : ReadManifest(n, sequence, sections, rewound)
-    \/ \E n, base, named : TakeSection(n, base, named)
-    \/ \E n, new, named, uploaded : UploadSection(n, new, named, uploaded)
-    \/ \E n, sequence, changes : PublishManifest(n, sequence, changes)
-    \/ \E n, sequence : NoteManifest(n, sequence)
-    \/ \E generation, saved : RelyOnSettings(generation, saved)
-    \/ \E section, named, garbage : CollectChunks(section, named, garbage)
-    \/ \E n, id : DeferRemoval(n, id) \/ ShipRemoval(n, id)
-    \/ \E n : BeginSave(n) \/ EndSave(n)
+    \/ \E n \in Node, m \in Manifest, rewound \in BOOLEAN : ReadManifest(n, m, rewound)
+    \/ \E n \in Node, base \in Section, named \in SUBSET Chunk : TakeSection(n, base, named)
+    \/ \E n \in Node, new \in Section, named, uploaded \in SUBSET Chunk : UploadSection(n, new, named, uploaded)
+    \/ \E n \in Node : \E old \in seen[n], names \in SUBSET Name, etag \in ETag : PublishManifest(n, old, names, etag)
+    \/ \E n \in Node, sequence \in Number : NoteManifest(n, sequence)
+    \/ \E generation \in Number, saved \in SUBSET Number : RelyOnSettings(generation, saved)
+    \/ \E section \in Section, named, garbage \in SUBSET Chunk : CollectChunks(section, named, garbage)
+    \/ \E n \in Node, id \in RemovalId : DeferRemoval(n, id) \/ ShipRemoval(n, id)
+    \/ \E n \in Node : BeginSave(n) \/ EndSave(n)
 
 Spec == Init /\ [][Next]_vars
 
@@ -112,7 +134,8 @@ Spec == Init /\ [][Next]_vars
 (* still needs. The numbers of the sections give the order, so this holds in whichever order *)
 (* the events of different nodes are replayed.                                               *)
 NodesAgree ==
-    ~isRewound => \A r, q \in reports : r.section.name = q.section.name =>
-        /\ r.section.number = q.section.number => r.section = q.section
-        /\ r.section.number <= q.section.number => r.garbage \cap q.named = {}
+    ~isRewound =>
+        /\ \A s, t \in published : s.name = t.name /\ s.number = t.number => s = t
+        /\ \A g \in collected, s \in published \cap DOMAIN chunksOf :
+               g[1].name = s.name /\ g[1].number <= s.number => g[2] \notin chunksOf[s]
 =============================================================================

@@ -15,57 +15,74 @@
 (* the process admits writes although the fence is unchecked.              *)
 (*                                                                         *)
 (* This module has the rules that nodes follow, and the origin's responses *)
-(* are arguments of its actions. FenceMC adds the origin and time, and     *)
-(* checks the promises. fence.toml replays traces.                         *)
-(*                                                                         *)
-(* A site is a record [id, lineage, epoch], a process is [id, disk,        *)
-(* may_claim], and a fence is [owner, state, lease_ms].                    *)
+(* are arguments of its actions. FenceMC takes all steps of Next, and      *)
+(* states what the promises assume of the origin and of clocks. fence.toml *)
+(* replays traces.                                                         *)
 (***************************************************************************)
-EXTENDS Naturals, TLC
+EXTENDS Naturals, FiniteSets, TLC
 
-VARIABLES local,      \* the memory of each process, unless it is still New
+CONSTANTS Cluster,
+          Process,  \* records [cluster, id, disk, may_claim]
+          Site,     \* records [id, lineage, epoch]
+          Duration  \* the lengths of leases
+
+VARIABLES identity,   \* the site of each cluster that has chosen one
+          local,      \* the memory of each process, unless it is still New
           remembered, \* the disks that record a refusal
           holders,    \* the sites that have ever been granted a lease
-          progress    \* pairs of a recovery and a stage that one of its nodes has reached
+          progress    \* pairs of a cluster and a stage of its recovery that one of its nodes has reached
 
-vars == <<local, remembered, holders, progress>>
+vars == <<identity, local, remembered, holders, progress>>
 
 NoSite == [id |-> "", lineage |-> "", epoch |-> 0]
 Missing == [owner |-> NoSite, state |-> "missing", lease_ms |-> 0]
-New == [site |-> NoSite,
-        found |-> Missing,        \* the result of the last ReadFence
+Content == [owner : Site, state : {"taking", "held", "released"}, lease_ms : Duration]
+New == [found |-> Missing,        \* the result of the last ReadFence
         hasWaited |-> FALSE,      \* whether found.lease_ms have passed since its response
         lease_ms |-> 0,           \* the length of the current lease, or 0 if there is none
         verdict |-> "unchecked"]  \* or "unreachable", "allowed" or "refused"
 
+SiteOf(p) == IF p.cluster \in DOMAIN identity THEN identity[p.cluster] ELSE NoSite
 Of(p) == IF p \in DOMAIN local THEN local[p] ELSE New
 Become(p, new) == local' = (p :> new) @@ local
 HasLease(p) == Of(p).lease_ms > 0
 
 Replaces(s, t) == s.lineage = t.lineage /\ s.epoch > t.epoch
-IsHeldBy(f, s) == f.owner = s /\ f.state = "held"
+Grants(f, p) == f.owner = SiteOf(p) /\ f.state = "held"
 
-(* The site s has the fence f, or can get it. *)
-Allows(f, p, s) ==
+(* The site of p has the fence f, or can get it. *)
+Allows(f, p) ==
     CASE f.state = "missing" -> TRUE
-      [] f.state = "released" -> p.may_claim /\ ~Replaces(f.owner, s)
-      [] OTHER -> f.owner = s \/ Replaces(s, f.owner)
+      [] f.state = "released" -> p.may_claim /\ ~Replaces(f.owner, SiteOf(p))
+      [] OTHER -> f.owner = SiteOf(p) \/ Replaces(SiteOf(p), f.owner)
 
-Init == local = [p \in {} |-> New] /\ remembered = {} /\ holders = {} /\ progress = {}
+Init ==
+    /\ identity = [c \in {} |-> NoSite] /\ local = [p \in {} |-> New]
+    /\ remembered = {} /\ holders = {} /\ progress = {}
+
+(* A cluster chooses its site once, so that no process can pass for the owner that it finds. *)
+Identify(c, s) ==
+    /\ c \notin DOMAIN identity
+    /\ identity' = (c :> s) @@ identity
+    /\ UNCHANGED <<local, remembered, holders, progress>>
 
 (* The origin answers a renewal with f. A lease counts from before the request. *)
-ReadFence(p, s, f) ==
+ReadFence(p, f) ==
     /\ Become(p, [Of(p) EXCEPT
-           !.site = s, !.found = f, !.hasWaited = FALSE,
-           !.lease_ms = IF IsHeldBy(f, s) THEN f.lease_ms ELSE @,
-           !.verdict = IF IsHeldBy(f, s) THEN "allowed" ELSE IF Allows(f, p, s) THEN @ ELSE "refused"])
-    /\ holders' = IF IsHeldBy(f, s) THEN holders \cup {s} ELSE holders
-    /\ remembered' = IF IsHeldBy(f, s) THEN remembered \ {p.disk} ELSE remembered
-    /\ UNCHANGED progress
+           !.found = f, !.hasWaited = FALSE,
+           !.lease_ms = IF Grants(f, p) THEN f.lease_ms ELSE @,
+           !.verdict = IF Grants(f, p) THEN "allowed" ELSE IF Allows(f, p) THEN @ ELSE "refused"])
+    /\ holders' = IF Grants(f, p) THEN holders \cup {f.owner} ELSE holders
+    /\ remembered' = IF Grants(f, p) THEN remembered \ {p.disk} ELSE remembered
+    /\ UNCHANGED <<identity, progress>>
 
 (* The two steps of time: a lease ends, and a recovery's wait ends. *)
-Expire(p) == Become(p, [Of(p) EXCEPT !.lease_ms = 0]) /\ UNCHANGED <<remembered, holders, progress>>
-Wait(p) == Become(p, [Of(p) EXCEPT !.hasWaited = TRUE]) /\ UNCHANGED <<remembered, holders, progress>>
+Expire(p) == Become(p, [Of(p) EXCEPT !.lease_ms = 0]) /\ UNCHANGED <<identity, remembered, holders, progress>>
+IsTaking(p) == Of(p).found.owner = SiteOf(p) /\ Of(p).found.state = "taking"
+Wait(p) ==
+    /\ IsTaking(p)
+    /\ Become(p, [Of(p) EXCEPT !.hasWaited = TRUE])
+    /\ UNCHANGED <<identity, remembered, holders, progress>>
 
 (* A fence that is being taken keeps the length of the former owner's leases. *)
 MayWrite(p, old, new) ==
@@ -76,8 +93,8 @@ MayWrite(p, old, new) ==
 
 (* The request has the condition that the fence is still as it was found. *)
 WriteFence(p, new) ==
-    /\ new.owner = Of(p).site
-    /\ Allows(Of(p).found, p, new.owner)
+    /\ new.owner = SiteOf(p)
+    /\ Allows(Of(p).found, p)
     /\ MayWrite(p, Of(p).found, new)
     /\ UNCHANGED vars
 
@@ -85,41 +102,54 @@ SendWrite(p) == HasLease(p) /\ UNCHANGED vars
 AcknowledgeWrite(p) == HasLease(p) /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
-InspectFence(p, s, f) ==
-    /\ Become(p, [Of(p) EXCEPT !.verdict = IF Allows(f, p, s) THEN "allowed" ELSE "refused"])
-    /\ remembered' = IF Allows(f, p, s) THEN remembered \ {p.disk} ELSE remembered
-    /\ UNCHANGED <<holders, progress>>
+InspectFence(p, f) ==
+    /\ Become(p, [Of(p) EXCEPT !.verdict = IF Allows(f, p) THEN "allowed" ELSE "refused"])
+    /\ remembered' = IF Allows(f, p) THEN remembered \ {p.disk} ELSE remembered
+    /\ UNCHANGED <<identity, holders, progress>>
 
 MissFence(p) ==
     /\ Become(p, [Of(p) EXCEPT !.verdict = IF @ = "unchecked" /\ p.disk \notin remembered THEN "unreachable" ELSE @])
-    /\ UNCHANGED <<remembered, holders, progress>>
+    /\ UNCHANGED <<identity, remembered, holders, progress>>
 
 (* A later read may have withdrawn the refusal while it was being written. *)
 RememberRefusal(p) ==
     /\ remembered' = IF Of(p).verdict = "refused" THEN remembered \cup {p.disk} ELSE remembered
-    /\ UNCHANGED <<local, holders, progress>>
+    /\ UNCHANGED <<identity, local, holders, progress>>
 
-AdmitWrite(p) == Of(p).verdict \in {"allowed", "unreachable"} /\ UNCHANGED vars
+MayAdmit(p) == Of(p).verdict \in {"allowed", "unreachable"}
+AdmitWrite(p) == MayAdmit(p) /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
-(* The stages of the recovery r. Any of its nodes may take each step, and may repeat it. *)
-HasReached(r, stage) == <<r, stage>> \in progress
-Reach(r, stage) == progress' = progress \cup {<<r, stage>>} /\ UNCHANGED <<local, remembered, holders>>
+(* The stages of the recovery of cluster c. Any of its nodes may take each step, and repeat it. *)
+HasReached(c, stage) == <<c, stage>> \in progress
+Reach(c, stage) == progress' = progress \cup {<<c, stage>>} /\ UNCHANGED <<identity, local, remembered, holders>>
 
-ReadCheckpoint(p, r) == HasLease(p) /\ Reach(r, "read")
-RestoreSite(r) == HasReached(r, "read") /\ Reach(r, "restored")
-OpenSite(r) == HasReached(r, "restored") /\ Reach(r, "open")
-ServeSite(r) == HasReached(r, "open") /\ UNCHANGED vars
+ReadCheckpoint(p) == HasLease(p) /\ Reach(p.cluster, "read")
+RestoreSite(c) == HasReached(c, "read") /\ Reach(c, "restored")
+OpenSite(c) == HasReached(c, "restored") /\ Reach(c, "open")
+ServeSite(c) == HasReached(c, "open") /\ UNCHANGED vars
 
 Next ==
-    \/ \E p, s, f : ReadFence(p, s, f) \/ InspectFence(p, s, f)
-    \/ \E p, f : WriteFence(p, f)
-    \/ \E p : Expire(p) \/ Wait(p) \/ SendWrite(p) \/ AcknowledgeWrite(p)
-    \/ \E p : MissFence(p) \/ RememberRefusal(p) \/ AdmitWrite(p)
-    \/ \E p, r : ReadCheckpoint(p, r)
-    \/ \E r : RestoreSite(r) \/ OpenSite(r) \/ ServeSite(r)
+    \/ \E c \in Cluster, s \in Site : Identify(c, s)
+    \/ \E p \in Process, f \in Content \cup {Missing} : ReadFence(p, f) \/ InspectFence(p, f)
+    \/ \E p \in Process, f \in Content : WriteFence(p, f)
+    \/ \E p \in Process : Expire(p) \/ Wait(p) \/ SendWrite(p) \/ AcknowledgeWrite(p)
+    \/ \E p \in Process : MissFence(p) \/ RememberRefusal(p) \/ AdmitWrite(p) \/ ReadCheckpoint(p)
+    \/ \E c \in Cluster : RestoreSite(c) \/ OpenSite(c) \/ ServeSite(c)
 
 Spec == Init /\ [][Next]_vars
+
+-----------------------------------------------------------------------------
+(* At most one cluster may send writes. *)
+OneWriter == Cardinality({p.cluster : p \in {q \in DOMAIN local : ENABLED SendWrite(q)}}) <= 1
+
+(* Once a recovery has begun to read the origin, no earlier site acknowledges a write. *)
+NoAcknowledgedWriteIsLost ==
+    \A c \in DOMAIN identity : HasReached(c, "read") =>
+        \A p \in DOMAIN local : Replaces(identity[c], SiteOf(p)) => ~ENABLED AcknowledgeWrite(p)
+
+(* No recovered site serves without its access rules. *)
+ClosedUntilRestored == \A c \in DOMAIN identity : (ENABLED ServeSite(c)) => HasReached(c, "restored")
 
 (* Only one site gets the origin with each epoch, so no version id is given twice. *)
 EpochsAreUnique == \A s, t \in holders : s.lineage = t.lineage /\ s.epoch = t.epoch => s = t

@@ -106,7 +106,7 @@ async def recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
     """Try to take over the origin's fence as a new site, and return the origin's keys, or an empty set on defeat.
 
     Each write of the recovery is delayed by `delay_s`, and its first attempt may be interrupted. The recovery has no
-    node of its own. It writes to the trace of n1, so that all sites are in one behaviour.
+    node of its own. It writes to the trace of n1, as a separate behaviour, because a behaviour has only one site.
     """
     tracer = site.deployment.inside("n1").running.context.tracer
     clock, origin = SimClock(site.cluster.loop), site.origin
@@ -119,7 +119,7 @@ async def recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
         return SiteIdentity(name, record.owner.lineage, 1)
 
     for timeout_s in (site.rng.choice((LEASE_S / 4, 4 * LATE_S)) + 4 * delay_s, 4 * LATE_S):
-        fence = OriginFence(origin_bucket, KEY_PREFIX, identify, clock, lease_s=LEASE_S, tracer=tracer)
+        fence = OriginFence(origin_bucket, KEY_PREFIX, identify, clock, lease_s=LEASE_S, tracer=tracer, traced_as=name)
         with suppress(TimeoutError, Fenced):
             await asyncio.wait_for(fence.hold(), timeout_s)
             fence.trace.read_checkpoint(1)
