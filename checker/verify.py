@@ -9,7 +9,7 @@ import time
 from array import array
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -270,13 +270,17 @@ class _Verification:
         self.checks.append(run_check(unstopped(self._run_file, traces)))
 
     def _replay_others(self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, jvms: int) -> None:
-        """Replay each manifest of `also` for which the run has events."""
+        """Replay each manifest of `also` for which the run has events, if necessary without a canary."""
         for other in manifest.also:
             if manifest.log and not other.log:
                 if is_trace_folder(self._run_dir / "traces"):
                     self._replay_also(self._for_node_traces(other), tool, jvms)
             elif traces.of_kinds({canary.event for canary in other.canaries} or other.kinds):
                 self._replay_also(other, tool, jvms)
+            elif traces.of_kinds(
+                other.kinds.keys() - manifest.kinds.keys() - {manifest.start and manifest.start.event}
+            ):
+                self._replay_also(replace(other, canaries=()), tool, jvms)
 
     def _for_node_traces(self, named: Manifest) -> Manifest:
         """Return `named`, or the manifest that extends it if the traces need that, as after a change of members."""

@@ -201,7 +201,9 @@ class Replay:
             segment = self._segments[number]
             replayed.refused.setdefault(segment.key, None if place is None else segment.offset + place)
         if not self._needs_canary:
-            replayed.notes.append("the manifest names no canary, so nothing shows that a wrong field would be refused")
+            replayed.notes.append(
+                f'the replay of "{self.manifest.name}" has no canary, so nothing shows that a wrong field would be refused'
+            )
         if any(segment.offset for segment in self._segments):
             replayed.notes.append(Detail(f"replayed in {len(self._segments):,} segments, cut at snapshots"))
         for key, place in replayed.refused.items():
@@ -414,7 +416,7 @@ class Replay:
         if not located:
             return
         packed = [self._pack(self._segments[segment]) for segment in located]
-        outcome, batch = self.run_beside(packed, LOCATOR, f"At == {_PRINT_AT}", "CONSTRAINT At")
+        outcome, batch = self.run_beside(packed, LOCATOR, f"At__ == {_PRINT_AT}", "CONSTRAINT At__")
         if outcome.error is not None:
             replayed.reasons.append(self._reason(batch, outcome))
             return
@@ -516,8 +518,8 @@ class Replay:
 def printing_ends(variables: Iterable[str]) -> tuple[str, str]:
     """Return a TLA+ definition and a configuration line that print these variables at the end of each trace."""
     record = ", ".join(f"{name} |-> {name}" for name in variables)
-    definition = "AtEnd == cursor <= Len(Traces[trace]) \\/ " + _END.print("trace", f"ToString([{record}])")
-    return definition, "CONSTRAINT AtEnd"
+    definition = "AtEnd__ == cursor <= Len(Traces[trace]) \\/ " + _END.print("trace", f"ToString([{record}])")
+    return definition, "CONSTRAINT AtEnd__"
 
 
 def printed_ends(outcome: tlc.TlcResult) -> Iterator[tuple[int, str]]:

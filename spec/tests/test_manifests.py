@@ -64,22 +64,46 @@ def test_an_accepted_trace_is_a_behaviour_of_the_specification(name: str) -> Non
         assert of_spec and of_spec <= modelled(driver.source)
 
 
-def specifications_without_a_model_of_steps() -> Iterator[tuple[str, str]]:
-    """Yield each manifest with each specification whose Next it evaluates, or derives from the text alone."""
-    for name in MANIFESTS:
-        manifest = manifests.read(SPECS / name)
-        if manifest.spec:
-            yield name, manifest.spec.specification
-        yield from ((name, each.specification) for each in manifest.refines if not each.model)
+def beside(source: tla_source.Source, step: Expression, shared: str) -> Iterator[list[Expression]]:
+    """Yield the conjuncts that stand beside the relation `shared`, for each alternative of a step that has it."""
+    if step.operator == shared:
+        yield []
+    elif step.operator in (ex.AND, ex.OR):
+        for part in step.operands:
+            others = [each for each in step.operands if each is not part and step.operator == ex.AND]
+            yield from ([*found, *others] for found in beside(source, part, shared))
+    elif not step.operands and (body := source.expanded(step)):
+        yield from beside(source, body, shared)
 
 
-@pytest.mark.parametrize(("name", "specification"), list(specifications_without_a_model_of_steps()))
-def test_each_action_of_the_specification_is_part_of_a_gate_model(name: str, specification: str) -> None:
-    source = driver_of(manifests.read(SPECS / name)).source
-    step = temporal.specification(source, source.named(specification)).next
-    names = {step.name} if step else set()
-    actions = {each for each in source.used_by(names) - names if source.definitions[each].body.is_action}
-    assert actions - modelled(source) == set()
+def additions_to_next(name: str) -> Iterator[tuple[BoundedModel, set[str]]]:
+    """Yield each gate model that takes the very Next of a manifest, with the conjuncts that it adds."""
+    manifest = manifests.read(SPECS / name)
+    replayed = driver_of(manifest).source
+    shared = temporal.specification(replayed, replayed.named((manifest.spec or manifest.refines[0]).specification)).next
+    assert shared is not None
+    for model in (each for each in GATE_MODELS if each.config.is_relative_to(manifest.path.parent)):
+        source = source_of(model)
+        step = temporal.specification(source, source.named(model.specification)).next
+        if step and source.definitions.get(shared.name) == replayed.definitions[shared.name]:
+            for added in beside(source, step, shared.name):
+                yield model, {source.text(each) for each in added if each.operator != ex.UNCHANGED}
+
+
+@pytest.mark.parametrize("name", [name for name in WITH_STATE if name != "register/manifest.toml"])
+def test_a_gate_model_takes_the_replayed_next_with_only_history_and_the_listed_assumptions(name: str) -> None:
+    """The register's Next is too large for that, so its models take kinds of steps, and its refinement has a model."""
+    assumptions = manifests.read(SPECS / name).assumptions.keys()
+    found = [(model, added) for model, added in additions_to_next(name) if model.invariants]
+    assert any(
+        added <= {"History", *assumptions} and assumptions <= source_of(model).used_by([model.specification])
+        for model, added in found
+    ), [(model.name, added) for model, added in found]
+
+
+@pytest.mark.parametrize("name", WITH_STATE)
+def test_each_replay_checks_an_invariant(name: str) -> None:
+    assert tlc_config.names(driver_of(manifests.read(SPECS / name)).config, "INVARIANT")
 
 
 @pytest.mark.parametrize("name", MANIFESTS)

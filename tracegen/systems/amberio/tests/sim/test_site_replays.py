@@ -1,11 +1,116 @@
 """TLC refuses bugs in the fence, the checkpoint and the upgrade, at the action of the spec that they break."""
 
+import json
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Final
 
 import pytest
 
 from tracegen.search.isolation import run_isolated
+from tracegen.systems.amberio.checking import check_log
 from tracegen.systems.amberio.targets.case import Case
+
+Line = dict[str, object]
+UPGRADE: Final = "spec/upgrade/manifest.toml"
+FENCE: Final = "spec/recovery/fence.toml"
+CHECKPOINT: Final = "spec/recovery/checkpoint.toml"
+BOTH: Final = ("n1", "n2")
+
+
+def refused_events(folder: Path, manifest: str, lines: Sequence[Line]) -> list[str]:
+    """Write the lines as the traces of their nodes, replay them, and return the kinds of the refused events."""
+    for node in {line["node"] for line in lines}:
+        own = enumerate((line for line in lines if line["node"] == node), 1)
+        text = "".join(json.dumps(line | {"incarnation": 1, "seq": seq}) + "\n" for seq, line in own)
+        (folder / f"{node}.1.ndjson").write_text(text)
+    verdict = check_log(folder, manifest)
+    refused = [each.event.action for each in verdict.check("trace").anomalies if each.event]
+    if not refused and verdict.status != "accepted":
+        pytest.fail(f"the traces were not checked: {verdict.reasons}")
+    return refused
+
+
+def of_upgrade(node: str, event: str, **fields: object) -> Line:
+    return {"node": node, "event": event, "version": 2, **fields}
+
+
+def of_fence(event: str, **fields: object) -> Line:
+    process = {"id": "p", "disk": "d", "may_claim": False}
+    return {"node": "n1", "event": event, "fence": "f", "process": process, **fields}
+
+
+def of_checkpoint(event: str, **fields: object) -> Line:
+    return {"node": "n1", "event": event, "checkpoint": "c", **fields}
+
+
+def fence(site: str, state: str) -> Line:
+    return {"owner": {"id": site, "lineage": site, "epoch": 0}, "state": state, "lease_ms": 1000}
+
+
+def lease(site: str) -> Line:
+    held = fence(site, "held")
+    return of_fence("ReadFence", site=held["owner"], found=held, at_origin={"etag": "read"})
+
+
+def release(site: str, condition: str) -> Line:
+    return of_fence("WriteFence", new=fence(site, "released"), waited_ms=0, at_origin={"condition": condition})
+
+
+def finalization(confirmation: str | None) -> list[Line]:
+    """Return the events with which n2 finalizes, after the given event of n1, or else without n1."""
+    members = BOTH if confirmation else ["n2"]
+    prepared = [of_upgrade("n2", "PrepareVersion", peer="n1", cause=[confirmation])] if confirmation else []
+    begun = of_upgrade("n2", "FinalizeUpgrade", members=members, capable=members)
+    return [begun, *prepared, of_upgrade("n2", "EnterVersion", members=members)]
+
+
+STARTS: Final = [of_upgrade(node, "Start", nodes=BOTH) for node in BOTH]
+CONFIRM: Final = of_upgrade("n1", "ConfirmVersion", peer="n1", disk_version=2)
+LEARN: Final = [of_upgrade("n1", "LearnVersion"), of_upgrade("n1", "UseVersion", disk_version=2)]
+SECTION: Final = {"name": "settings", "number": 1, "content": "a"}
+READ: Final = of_checkpoint("ReadManifest", sequence=1, sections=[SECTION], is_rewound=False, at_origin={"etag": "1"})
+TAKE: Final = of_checkpoint("TakeSection", base=SECTION, chunks=[[1, "x"]])
+GOOD_UPGRADES: Final = {
+    "the learner is replayed first": [*STARTS, CONFIRM, *LEARN, *finalization("n1.1.2")],
+    "a member is dead": [*STARTS, *LEARN, of_upgrade("n2", "Enter", epoch=1, serving=["n2"]), *finalization(None)],
+    "the cluster is new": [STARTS[0], STARTS[1] | {"cluster_version": 2}, *LEARN],
+}
+LIES: Final = {
+    "a member is left out": (UPGRADE, [*STARTS, *finalization(None)], "FinalizeUpgrade"),
+    "nobody has entered": (UPGRADE, [STARTS[0], CONFIRM, LEARN[0]], "LearnVersion"),
+    "used without learning": (
+        UPGRADE,
+        [*STARTS, CONFIRM, *LEARN, *finalization("n1.1.2"), of_upgrade("n3", "UseVersion", disk_version=2)],
+        "UseVersion",
+    ),
+    "learned before confirmed": (UPGRADE, [*STARTS, *LEARN, CONFIRM, *finalization("n1.1.4")], "EnterVersion"),
+    "a node passes for the owner": (FENCE, [lease("own"), lease("other")], "ReadFence"),
+    "an unread fence is replaced": (FENCE, [lease("own"), release("own", "unread")], "WriteFence"),
+    "a needed chunk is left out": (
+        CHECKPOINT,
+        [READ, TAKE, of_checkpoint("CollectChunks", section=SECTION, chunks=[], garbage=[[1, "x"]])],
+        "CollectChunks",
+    ),
+    "an unread manifest is replaced": (
+        CHECKPOINT,
+        [READ, of_checkpoint("PublishManifest", sequence=2, changes=[], at_origin={"etag": "3", "condition": "2"})],
+        "PublishManifest",
+    ),
+}
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("name", GOOD_UPGRADES)
+def test_the_replay_accepts_a_version_that_a_peer_may_have_entered(name: str, tmp_path: Path) -> None:
+    assert refused_events(tmp_path, UPGRADE, GOOD_UPGRADES[name]) == []
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("name", LIES)
+def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
+    manifest, lines, event = LIES[name]
+    assert refused_events(tmp_path, manifest, lines) == [event]
 
 
 @pytest.mark.deep
