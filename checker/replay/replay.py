@@ -202,7 +202,7 @@ class Replay:
             replayed.refused.setdefault(segment.key, None if place is None else segment.offset + place)
         if not self._needs_canary:
             replayed.notes.append(
-                f'the replay of "{self.manifest.name}" has no canary, so nothing shows that a wrong field would be refused'
+                f'the replay of "{self.manifest.name}" has no canary, so nothing shows that it refuses a wrong field'
             )
         if any(segment.offset for segment in self._segments):
             replayed.notes.append(Detail(f"replayed in {len(self._segments):,} segments, cut at snapshots"))

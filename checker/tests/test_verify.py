@@ -326,3 +326,16 @@ def test_a_runs_verdict_is_replaced_only_by_a_worse_one_or_by_one_that_repeats_i
     assert after_verifying(Check("trace", [Anomaly("not-a-step", "")]))[0] == "accepted"
     lock.turns(1, "gate", step=-1)
     assert after_verifying(Check("history"))[0] == "refused"
+
+
+@pytest.mark.gate
+def test_a_further_spec_is_replayed_even_if_the_run_has_no_event_for_its_canary(lock: LockRun) -> None:
+    lock.manifest.write_text('also = ["bell.toml"]\n' + lock.manifest.read_text())
+    lock.manifest.with_name("Bell.tla").write_text("---- MODULE Bell ----\nVARIABLE x\nInit == x = 0\n====")
+    lock.manifest.with_name("bell.toml").write_text(
+        'name = "bell"\nspec.module = "Bell"\ncanary = [{ event = "Ring", field = "node" }]\n'
+        'event.Ring.action = "UNCHANGED x"\nevent.Crack.action = ["x = 1", "UNCHANGED x"]'
+    )
+    lock.turns(1)
+    lock.add("a", "Crack", None)
+    assert [each.action for each in verify(lock.write(), Options(lock.manifest)).refused_events] == ["Crack"]

@@ -16,8 +16,10 @@ from checker.cli.model import SPECS
 from checker.modelcheck.model import BoundedModel, read_suites
 from checker.replay.driver import driver_of
 from checker.replay.obligations import replaced_definitions
+from checker.tla import expression as ex
 from checker.tla import temporal, tla_source, tlc, tlc_config
 from checker.tla.actions import free_actions
+from checker.tla.expression import Expression
 from checker.trace import manifest as manifests
 
 pytestmark = pytest.mark.gate
@@ -25,6 +27,7 @@ pytestmark = pytest.mark.gate
 MANIFESTS: Final = [
     str(path.relative_to(SPECS)) for path in sorted(SPECS.rglob("*.toml")) if "event" in tomllib.loads(path.read_text())
 ]
+WITH_STATE: Final = [name for name in MANIFESTS if name != "retention/manifest.toml"]
 GATE_MODELS: Final = [
     model for suite in read_suites(SPECS).values() for model in suite.models if model not in suite.long_models
 ]
@@ -137,7 +140,7 @@ def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all
         ("register/PathTrace.cfg", "RecentMax = 16", "RecentMax = 16 ReadQuorum = 1", "the same definitions"),
         ("membership/MembershipTrace.tla", "/\\ Drop(Drop_node(e))", "/\\ head' = <<>>", "may change movingVars"),
         ("membership/MovingRegister.tla", "first, b : Mov", "first, b \\in {} : Mov", "may begin without Init"),
-        ("volume/VolumeSteps.tla", "\\E r : BeginRead(r)", "FALSE", "check_next is false"),
+        ("volume/Volume.tla", "Request : BeginRead(r)", "Request : FALSE", "check_next is false"),
     ],
 )
 def test_an_edit_that_disconnects_a_manifest_from_its_spec_withdraws_the_coverage_claim(
