@@ -178,7 +178,7 @@ class Check(msgspec.Struct, frozen=True):
         model: The name of the consistency model, for the check of a history.
         outcomes: The number of the history's operations by outcome.
         keys: The status of each key, which is the partial result of an unchecked history. A model that checks all keys
-            together has the single key "".
+            together has the single key "". The check of a trace module has the status of each log here.
     """
 
     name: str
@@ -201,6 +201,11 @@ class Check(msgspec.Struct, frozen=True):
         counts = Counter(anomaly.name for anomaly in self.anomalies) | Counter(self.anomaly_counts)
         force_setattr(self, "anomaly_counts", dict(counts))
         force_setattr(self, "status", "refused" if counts else "unchecked" if self.reasons else "accepted")
+
+    @property
+    def is_of_logs(self) -> bool:
+        """Whether a trace module has checked separate logs, so that there are neither keys nor nodes."""
+        return self.name == TRACE and bool(self.keys)
 
     def merged(self, other: "Check") -> "Check":
         """Return a copy of this check with the anomalies, reasons, notes and observations of `other` added to it."""

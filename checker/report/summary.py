@@ -130,7 +130,8 @@ def conclusion(verdict: Verdict) -> str:
         )
     if verdict.status == "accepted":
         return "every check passed" if verdict.required == verdict.checks else "every required check passed"
-    found = [f"{_found(verdict.check(name))} in {_SUBJECTS.get(name, name)}" for name in verdict.refused_by]
+    subjects = _SUBJECTS | ({TRACE: "the logs"} if verdict.check(TRACE).is_of_logs else {})
+    found = [f"{_found(verdict.check(name))} in {subjects.get(name, name)}" for name in verdict.refused_by]
     return ", ".join(found) or "there is no verdict on this run"
 
 
@@ -175,7 +176,7 @@ def result(check: Check, words: Mapping[Status, str] = _STATUSES) -> str:
         *(() if check.is_required else check.reasons),
         check.observations and f"observations: {check.observations:,}",
         check.outcomes and f"model: {check.model}",
-        keys and f"keys: {_counted(keys)}",
+        keys and f"{'logs' if check.is_of_logs else 'keys'}: {_counted(keys)}",
     )
     return "; ".join(str(part) for part in parts if part)
 
