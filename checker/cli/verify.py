@@ -34,6 +34,14 @@ def verify_command(
         Path | None,
         typer.Option(metavar="FILE", help="Use this TLC configuration.", show_default="the trace module's .cfg"),
     ] = None,
+    set_aside: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="Do not require this formula of the trace module. May be repeated."),
+    ] = None,
+    first_path: Annotated[
+        bool,
+        typer.Option("--first-path", help="Stop at the trace module's first behaviour that consumes the log."),
+    ] = False,
     position: Annotated[
         str | None,
         typer.Option(
@@ -145,12 +153,15 @@ def verify_command(
         of_runs = {"manifest": manifest, "seed-order": seed_order, "cluster": cluster, "since-ms": since_ms}
         _refuse({**of_runs, "checkpoint": checkpoint, "resume": resume}, "does not apply to --trace-module")
     else:
+        _refuse({"set-aside": set_aside or None, "first-path": first_path or None}, "needs --trace-module")
         _refuse({"config": config, "position": position, "audit": audit or None}, "needs --trace-module")
     if not audit:
         _refuse({"next": next_name, "waivers": waivers}, "needs --audit")
     with Progress("verify") as progress:
         if trace_module:
-            wanted = ModuleOptions(trace_module, config, position, audit, next_name, waivers)
+            wanted = ModuleOptions(
+                trace_module, config, position, audit, next_name, waivers, set_aside or (), first_path
+            )
             verdict = verify_logs(directories, wanted, options, progress.notify)
         else:
             verdict = verify(run, options, progress.notify)

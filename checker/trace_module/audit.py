@@ -60,31 +60,6 @@ def read_waivers(file: Path) -> dict[str, str]:
         raise CannotCheck(f'{file}: {error}; write lines like "field *.time" = "the reason"') from None
 
 
-def spec_formulas(module: TraceModule, given: str | None) -> temporal.Specification:
-    """Return Init and Next of the spec behind a trace module.
-
-    Args:
-        given: The name of the spec's main formula or of its next-state relation. By default, `Spec`, `Next` and the
-            configuration's properties are tried.
-
-    Raises:
-        CannotCheck: There is no such formula.
-    """
-    source, position = module.source, set(module.position_variables)
-    of_instances = [name for name in source.levels if name.endswith(("!Spec", "!Next")) and "(" not in name]
-    for name in [given] if given else ["Spec", "Next", *module.properties, *of_instances]:
-        found = temporal.split(source, source.named(name)) if source.levels.get(name) == Level.TEMPORAL else None
-        if source.levels.get(name) == Level.ACTION:
-            init = name.removesuffix("Next") + "Init"
-            found = temporal.Specification(
-                [source.named(init)] if init in source.levels else [], source.named(name), ()
-            )
-        if found and found.next and (given or position.isdisjoint(source.variables_behind(found.next))):
-            return found
-    problem = f"--next is {given!r}, which is no" if given else f"{module.name} has no obvious"
-    raise CannotCheck(f"{problem} next-state relation of the spec; name the one without the position with --next")
-
-
 @dataclass
 class Audit:
     """The audit of a module. `accepted` has each log with the outcome of its search, and `pool` runs TLC."""

@@ -9,18 +9,24 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.scope import Detail, Scope, counted
 from checker.tla import tlc
-from checker.trace_module.audit import AUDIT, Audit, read_waivers, spec_formulas
+from checker.trace_module.audit import AUDIT, Audit, read_waivers
+from checker.trace_module.coverage import actions_taken
+from checker.trace_module.inputs import LEVEL
 from checker.trace_module.log import Log, placeholder_fields, read_log
-from checker.trace_module.module import TraceModule, read_module
+from checker.trace_module.module import TraceModule, read_module, spec_formulas
 from checker.trace_module.refusal import explain
 from checker.trace_module.search import Outcome, search
 from checker.verdict import TRACE, Check, ReplayDetails, Verdict
 from checker.verify import Options
 
+_PROMISE: Final = "The trace module allows every event of each log."
+_FIRST_PATH: Final = "with --first-path, TLC checked only the states that it visited until it had consumed the log"
 _COMPOSITION: Final = "-Dtlc2.tool.impl.Tool.cdot=true"
 """The option with which a current TLC composes actions, as modules do for events that stand for several steps."""
 
@@ -35,6 +41,8 @@ class ModuleOptions:
     audit: bool = False
     next: str | None = None
     waivers: Path | None = None
+    set_aside: Sequence[str] = ()
+    first_path: bool = False
 
 
 def verify_logs(
@@ -49,10 +57,12 @@ def verify_logs(
         try:
             tool = tlc.locate(options.tlc_jar).depth_first()
             tool = replace(tool, java_options=(*tool.java_options, _COMPOSITION))
-            module = read_module(tool, wanted.trace_module, wanted.config, wanted.position, options.libraries)
-            checks = _checks(module, files, wanted, pool, options.timeout_s, notify)
+            module = read_module(
+                tool, wanted.trace_module, wanted.config, wanted.position, options.libraries, wanted.set_aside
+            )
+            checks, actions = _checks(module, files, wanted, pool, options.timeout_s, notify)
         except CannotCheck as error:
-            return Verdict(run=run, checks=[Check(TRACE, reasons=[str(error)])])
+            return Verdict(run=run, checks=[Check(TRACE, reasons=[str(error)], promise=_PROMISE)])
         except BaseException:
             pool.shutdown(wait=False, cancel_futures=True)
             tlc.stop_all()
@@ -60,10 +70,10 @@ def verify_logs(
     return Verdict(
         run=run,
         checks=checks,
-        about={"next event": f"{module.events}[{module.position}]"},
+        about={"next event": f"{module.events}[{module.position}]".replace(LEVEL, 'TLCGet("level")')},
         notes=[] if wanted.audit else ["the trace module decides what is compared; --audit shows what it leaves out"],
         replay=ReplayDetails(spec=module.name, traces=len(files), canary=None),
-        scope=Scope([tool.release], [module.scope]),
+        scope=Scope([tool.release], [msgspec.structs.replace(module.scope, actions=actions)]),
         stages={"total": round(time.monotonic() - began_s, 2)},
     )
 
@@ -75,10 +85,14 @@ def _checks(
     pool: Executor,
     timeout_s: float | None,
     notify: Notify,
-) -> list[Check]:
+) -> tuple[list[Check], dict[str, bool | None]]:
+    """Return the checks, and `SpecScope.actions`."""
     waivers = read_waivers(wanted.waivers) if wanted.waivers else {}
     spec = spec_formulas(module, wanted.next) if wanted.audit else None
-    total, accepted = Check(TRACE), []
+    total, accepted = Check(TRACE, promise=_PROMISE), []
+    if wanted.first_path and module.is_exhaustive:
+        module = replace(module, is_exhaustive=False)
+        total.notes.append(_FIRST_PATH)
     for file, (check, found) in zip(files, pool.map(partial(_check_log, module, timeout_s), files), strict=True):
         total = total.merged(check)
         total.keys[str(file)] = check.status
@@ -90,11 +104,16 @@ def _checks(
         total.notes.append(
             f"TLC has only integers of 32 bits, and got other numbers as text in: {', '.join(sorted(fields))}"
         )
+    actions: dict[str, bool | None] = {}
+    if total.status == "accepted":
+        notify("counting the spec's actions")
+        actions, notes = actions_taken(module, accepted, pool)
+        total.notes.extend(notes)
     if spec is None:
-        return [total]
+        return [total], actions
     if total.status != "accepted":
-        return [total, Check(AUDIT, reasons=["an audit needs logs that the module accepts"])]
-    return [total, Audit(module, accepted, spec, waivers, pool, timeout_s, notify).run()]
+        return [total, Check(AUDIT, reasons=["an audit needs logs that the module accepts"])], actions
+    return [total, Audit(module, accepted, spec, waivers, pool, timeout_s, notify).run()], actions
 
 
 def _check_log(module: TraceModule, timeout_s: float | None, file: Path) -> tuple[Check, tuple[Log, Outcome] | None]:
@@ -105,6 +124,8 @@ def _check_log(module: TraceModule, timeout_s: float | None, file: Path) -> tupl
     except CannotCheck as error:
         return Check(TRACE, reasons=[str(error) if str(error).startswith(str(file)) else f"{file}: {error}"]), None
     notes: list[str] = [Detail(f"{file}: TLC found {counted(outcome.tlc.distinct, 'state')}")]
+    if outcome.refused_at is None and module.formulas.undecided:
+        return Check(TRACE, reasons=module.formulas.undecided), None
     if outcome.refused_at is None:
         return Check(TRACE, observations=outcome.length, notes=notes), (log, outcome)
     return Check(TRACE, [explain(module, log, outcome, timeout_s)], observations=outcome.refused_at, notes=notes), None

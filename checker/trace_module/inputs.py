@@ -13,13 +13,17 @@ from typing import Any, Final, NamedTuple
 from checker.errors import CannotCheck
 from checker.tla import expression as ex
 from checker.tla.expression import Expression, Kind, canonical
-from checker.tla.libraries import module_texts, write_modules
+from checker.tla.libraries import module_texts, without_comments, write_modules
 from checker.tla.literals import literal
 from checker.tla.tla_source import Source
 from checker.tla.tlc import Tool
 from checker.trace_module.log import Log, placeholder_fields, read_json
 
 LOG_FILE: Final = "log.json"
+LEVEL: Final = "level__"
+"""The variable that replaces `TLCGet("level")` in a module that uses it as its position."""
+EXIT_REGISTER: Final = 9998
+"""The register of TLC that replaces "exit" in `TLCSet`, so that a module cannot cut the search short."""
 _HAS_LINES: Final = {"ndJsonDeserialize": True, "JsonDeserialize": False}
 _LOCAL: Final = re.compile(r'("(?:[^"\\\n]|\\.)*")|\bLOCAL(?=\s+(?!INSTANCE)\w)')
 _CONFIG_VALUE: Final = '[mode |-> "bfs", worker |-> 1]'
@@ -82,6 +86,28 @@ def substitutes(
     return {name: "\n".join([f"---- MODULE {name} ----", head, *lines, "====\n"]) for name, lines in modules.items()}
 
 
+def without_exits(source: Source) -> dict[str, str]:
+    """Return the text of each module, with `EXIT_REGISTER` in place of "exit"."""
+    exits = (each for each in source.walk() if register_of(each, "TLCSet") == "exit")
+    return _edited(source, ((each.operands[0], str(EXIT_REGISTER)) for each in exits))
+
+
+def with_level_variable(source: Source, root: str) -> dict[str, str]:
+    """Return the text of each module with `LEVEL` in place of `TLCGet("level")`, and a module that declares it.
+
+    Releases of TLC differ in the level that they give under a prime and in an invariant. A variable works on all.
+    """
+    texts = _edited(source, ((each, LEVEL) for each in source.walk() if register_of(each, "TLCGet") == "level"))
+    for name, text in texts.items():
+        if name == root or text != source.texts[name]:
+            # SANY's tree has no span for a module's header.
+            header = re.search(rf"-{{4,}}\s*MODULE\s+{name}\s*-{{4,}}(\s*EXTENDS\b)?", code := without_comments(text))
+            assert header is not None
+            addition = " Level__," if header[1] else " EXTENDS Level__ "
+            texts[name] = code[: header.end()] + addition + code[header.end() :]
+    return texts | {"Level__": f"---- MODULE Level__ ----\nEXTENDS Naturals\nVARIABLE {LEVEL}\n====\n"}
+
+
 class Inputs:
     """The files that TLC needs for one trace module, whose sequence of events is the expression `events`.
 
@@ -103,7 +129,7 @@ class Inputs:
         self.has_lines = of_log[0].has_lines
         """Whether a log has one record on each line, instead of being one JSON document."""
         self._log_arguments = {canonical(each.argument) for each in of_log}
-        self._texts = self._adapted()
+        self._texts = _edited(source, self._replacements())
         # The search extends the module, and must see all its definitions.
         self._texts[file.stem] = _LOCAL.sub(lambda found: found[1] or "     ", self._texts[file.stem])
 
@@ -137,28 +163,12 @@ class Inputs:
             raise CannotCheck(f"the name of the log depends on {min(bound)}; let {name} read one file directly")
         return reads
 
-    def _adapted(self) -> dict[str, str]:
-        """Return the text of each module with the replacements made. TLC's messages keep their line numbers."""
-        texts = dict(self._source.texts)
-        edits = {old.span: new for old, new in self._replacements() if old.span}
-        places = {span: self._source.offsets(span) for span in sorted(edits, reverse=True) if span.module in texts}
-        for span, place in places.items():
-            if any(o.module == span.module and p.start < place.start < p.stop for o, p in places.items()):
-                continue  # it is inside another replacement
-            text, new = texts[span.module], edits[span]
-            padding = re.sub(r"\S", " ", text[place])
-            padding = padding if "\n" in padding else padding[len(new) :]
-            texts[span.module] = text[: place.start] + new + padding + text[place.stop :]
-        return texts
-
     def _replacements(self) -> Iterator[tuple[Expression, str]]:
         for read in reads_in(self._source.walk()):
             is_log = canonical(read.argument) in self._log_arguments
             yield read.argument, literal(LOG_FILE) if is_log else self._located(read)
         for each in self._source.walk():
-            if register_of(each, "TLCSet") == "exit" and each.operands[1].operator == "TRUE":
-                yield each, "TRUE"  # the search ends itself
-            elif register_of(each, "TLCGet") == "config" and self.tool.features.missing_modules:
+            if register_of(each, "TLCGet") == "config" and self.tool.features.missing_modules:
                 yield each, _CONFIG_VALUE
 
     def _located(self, read: Read) -> str:
@@ -170,6 +180,21 @@ class Inputs:
         argument = self._source.quoted(read.argument.span) if read.argument.span else ""
         cases = "".join(f"IF ({argument}) = {literal(name)} THEN {literal(paths[name])} ELSE " for name in paths)
         return f"{cases}({argument})"
+
+
+def _edited(source: Source, replacements: Iterable[tuple[Expression, str]]) -> dict[str, str]:
+    """Return the text of each module with the replacements made. TLC's messages keep their line numbers."""
+    texts = dict(source.texts)
+    edits = {old.span: new for old, new in replacements if old.span}
+    places = {span: source.offsets(span) for span in sorted(edits, reverse=True) if span.module in texts}
+    for span, place in places.items():
+        if any(o.module == span.module and p.start < place.start < p.stop for o, p in places.items()):
+            continue  # it is inside another replacement
+        text, new = texts[span.module], edits[span]
+        padding = re.sub(r"\S", " ", text[place])
+        padding = padding if "\n" in padding else padding[len(new) :]
+        texts[span.module] = text[: place.start] + new + padding + text[place.stop :]
+    return texts
 
 
 def _variables_in(expressions: Iterable[Expression]) -> dict[str, str]:

@@ -1,11 +1,7 @@
-"""Reads a trace module and its configuration: where the log comes in, what the position is, and what TLC checks.
-
-Every module has its own way to report that a trace was accepted, and some report it wrongly. The checker leaves those
-formulas out, and decides by the position alone.
-"""
+"""Reads a trace module and its configuration: where the log comes in, what the position is, and what TLC checks."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -13,18 +9,18 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.scope import Detail, SpecScope
+from checker.scope import SpecScope
 from checker.tla import expression as ex
 from checker.tla import sany, temporal, tla_source, tlc_config
-from checker.tla.expression import Expression, Kind, Level, canonical
+from checker.tla.expression import Expression, Kind, Level
 from checker.tla.libraries import module_texts
 from checker.tla.tla_source import Source
 from checker.tla.tlc import Tool
-from checker.trace_module.inputs import Inputs, reads_in, register_of, strings_in, substitutes
+from checker.trace_module.formulas import KEYWORDS, Formulas, sort_formulas
+from checker.trace_module.inputs import LEVEL, Inputs, strings_in, substitutes, with_level_variable, without_exits
+from checker.trace_module.position import Position, find_position, levels_in
 
-_REPORTS_PROGRESS: Final = ("queue", "stats", "diameter")
 _ONE: Final = Expression(Kind.NUMBER, "1")
-_OWN_DECISION: Final = Detail("the checker decides by the position whether the trace is accepted")
 
 
 @dataclass(frozen=True)
@@ -37,9 +33,9 @@ class TraceModule:
         position: A TLA+ expression for the number, from 1, of the next event.
         position_variables: The variables on which the position depends.
         events: A TLA+ expression for the sequence of events, which may be a selection of the log's records.
-        goals: The conditions that the module's own test of acceptance puts on the last state, besides its position.
-        config: The sections of the configuration that stay in force, apart from `properties`.
-        properties: The safety formulas that TLC must check, by the name of their PROPERTY.
+        must_start_at_one: Whether the position is in doubt unless the initial states are at the first event.
+        config: The sections of the configuration that stay in force, apart from `formulas`.
+        is_exhaustive: Whether the search must visit every state, because any of them may violate a formula.
     """
 
     name: str
@@ -50,10 +46,20 @@ class TraceModule:
     position: str
     position_variables: Sequence[str]
     events: str
-    goals: Sequence[Expression]
+    must_start_at_one: bool
     config: str
-    properties: Mapping[str, Sequence[Expression]]
-    scope: SpecScope
+    formulas: Formulas
+    is_exhaustive: bool
+
+    @property
+    def properties(self) -> list[str]:
+        """The names of the configuration's properties that constrain the initial states or the steps."""
+        return list(dict.fromkeys(name for keyword, name, _ in self.formulas.kept if keyword == "PROPERTY"))
+
+    @property
+    def scope(self) -> SpecScope:
+        """The formulas that are checked, and those that are set aside."""
+        return SpecScope(self.name, self.formulas.checked, self.formulas.set_aside, False)
 
     @property
     def strings(self) -> set[str]:
@@ -62,13 +68,19 @@ class TraceModule:
 
 
 def read_module(
-    tool: Tool, file: Path, config_file: Path | None, position: str | None, libraries: Sequence[Path]
+    tool: Tool,
+    file: Path,
+    config_file: Path | None,
+    position: str | None,
+    libraries: Sequence[Path],
+    set_aside: Collection[str] = (),
 ) -> TraceModule:
     """Parse a trace module and its configuration, which is by default the .cfg file of the same name.
 
     Args:
         position: An expression for the number of the next event. If it is None, it is inferred from the way in which
             the module indexes its log.
+        set_aside: The names of formulas that need not be checked (see `sort_formulas`).
 
     Raises:
         CannotCheck: A file is missing or invalid, the module reads no JSON, or its position cannot be inferred.
@@ -79,30 +91,91 @@ def read_module(
             raise CannotCheck(f"{path}: no such file; name one with {option}")
     config = config_file.read_text(encoding="utf-8", errors="replace")
     texts = module_texts([file.parent, *libraries]) | substitutes(tool, libraries, {}, {})
-    source = _substituted(tla_source.parse(tool.parser, texts, file.stem, hidden=("Json", "IOUtils")), config)
-    given = None if position is None else _given_position(tool, texts, source, file, position)
-    variable, events = _position(source, file, given)
-    specification = _specification(source, config, config_file)
-    sections, properties, scope = _formulas(source, config, file.stem, variable, events)
-    if specification.other:
-        raise CannotCheck(f"{config_file}: its specification has more than Init, Next and fairness; use INIT and NEXT")
-    assert specification.next is not None
-    if position is None and _counts_consumed(source, specification.next, variable, events):
-        position = f"{variable.name} + 1"
+
+    def parsed(changed: Mapping[str, str]) -> Source:
+        texts.update(changed)
+        return tla_source.parse(tool.parser, texts, file.stem, hidden=("Json", "IOUtils"))
+
+    def analysed(original: Source, text: str | None) -> tuple[Source, Sequence[Expression], Expression, Position]:
+        source = _substituted(original, config)
+        init, step = _specification(source, config, config_file)
+        given = None if text is None else _given_position(tool, texts, source, file, text)
+        states = _named(source, config, "CONSTRAINT")
+        steps = [step, *_named(source, config, "ACTION_CONSTRAINT"), *(ex.built_in(ex.PRIME, each) for each in states)]
+        try:
+            return source, init, step, find_position(source, [*init, *states], steps, given)
+        except CannotCheck as error:
+            raise CannotCheck(f"{file}: {error}") from None
+
+    original = parsed({})
+    if (changed := without_exits(original)) != original.texts:
+        original = parsed(changed)
+    source, init, step, found = analysed(original, position)
+    if levels_in(source.behind(found.counter)):
+        position = position and found.text(source).replace('TLCGet("level")', LEVEL)
+        source, init, step, found = analysed(parsed(with_level_variable(original, file.stem)), position)
+    formulas = sort_formulas(source, config, found, step, set_aside)
+    if LEVEL in source.variables:
+        init, step = _counting_levels(source, config, init, step)
+    evaluated = source.behind(step, *_named(source, config, "CONSTRAINT", "ACTION_CONSTRAINT"))
     return TraceModule(
         name=file.stem,
         source=source,
-        inputs=Inputs(tool, libraries, source, file, events),
-        init=specification.init,
-        next=specification.next,
-        position=position or variable.name,
-        position_variables=source.variables_behind(variable),
-        goals=list(_goals(source, config, variable)),
-        events=source.printer.operand(events),
-        config=sections,
-        properties=properties,
-        scope=scope,
+        inputs=Inputs(tool, libraries, source, file, found.events),
+        init=init,
+        next=step,
+        position=found.text(source),
+        position_variables=source.variables_behind(found.counter),
+        events=source.printer.operand(found.events),
+        must_start_at_one=found.must_start_at_one,
+        config=tlc_config.without(config, *KEYWORDS, "SPECIFICATION", "INIT", "NEXT", "ALIAS", "CHECK_DEADLOCK"),
+        formulas=formulas,
+        is_exhaustive=bool(formulas.checked) or any(ex.spelling(each.operator) == "Assert" for each in evaluated),
     )
+
+
+def spec_formulas(module: TraceModule, given: str | None) -> temporal.Specification:
+    """Return Init and Next of the spec behind a trace module.
+
+    Args:
+        given: The name of the spec's main formula or of its next-state relation. By default, `Spec`, `Next` and the
+            configuration's properties are tried.
+
+    Raises:
+        CannotCheck: There is no such formula.
+    """
+    source, position = module.source, set(module.position_variables)
+    of_instances = [name for name in source.levels if name.endswith(("!Spec", "!Next")) and "(" not in name]
+    for name in [given] if given else ["Spec", "Next", *module.properties, *of_instances]:
+        found = temporal.split(source, source.named(name)) if source.levels.get(name) == Level.TEMPORAL else None
+        if source.levels.get(name) == Level.ACTION:
+            init = name.removesuffix("Next") + "Init"
+            found = temporal.Specification(
+                [source.named(init)] if init in source.levels else [], source.named(name), ()
+            )
+        if found and found.next and (given or position.isdisjoint(source.variables_behind(found.next))):
+            return found
+    problem = f"--next is {given!r}, which is no" if given else f"{module.name} has no obvious"
+    raise CannotCheck(f"{problem} next-state relation of the spec; name the one without the position with --next")
+
+
+def _named(source: Source, config: str, *keywords: str) -> list[Expression]:
+    return [source.named(name) for keyword in keywords for name in tlc_config.names(config, keyword)]
+
+
+def _counting_levels(
+    source: Source, config: str, init: Sequence[Expression], step: Expression
+) -> tuple[list[Expression], Expression]:
+    """Return an initial predicate and a next-state relation that also keep TLC's level in the variable `LEVEL`."""
+    if LEVEL in source.variables_behind(*init):
+        raise CannotCheck('TLCGet("level") has no reliable value in the initial predicate; use a number there')
+    level = source.named(LEVEL)
+    conjuncts = [ex.built_in("=", ex.built_in(ex.PRIME, level), source.named("+", level, _ONE)), step]
+    if LEVEL not in source.variables_behind(*_named(source, config, "VIEW")):
+        # Plain TLC then discards a step that changes nothing, so such a step must not consume an event.
+        others = ex.built_in(ex.TUPLE, *(source.named(each) for each in source.variables if each != LEVEL))
+        conjuncts.append(ex.built_in("/=", ex.built_in(ex.PRIME, others), others))
+    return [ex.built_in("=", level, _ONE), *init], ex.all_of(conjuncts)
 
 
 def _substituted(source: Source, config: str) -> Source:
@@ -115,14 +188,18 @@ def _substituted(source: Source, config: str) -> Source:
     return replace(source, definitions=definitions, levels=levels)
 
 
-def _specification(source: Source, config: str, file: Path) -> temporal.Specification:
-    init, step, whole = (tlc_config.names(config, keyword) for keyword in ("INIT", "NEXT", "SPECIFICATION"))
-    if unknown := [name for name in (*init, *step, *tlc_config.names(config, "PROPERTY")) if name not in source.levels]:
-        raise CannotCheck(f"{file}: names {unknown[0]}, which the module does not define")
+def _specification(source: Source, config: str, file: Path) -> tuple[Sequence[Expression], Expression]:
+    """Return the conjuncts of the initial predicate, and the next-state relation."""
+    init, step, whole = (_named(source, config, keyword) for keyword in ("INIT", "NEXT", "SPECIFICATION"))
+    for each in (*init, *step, *_named(source, config, *KEYWORDS)):
+        if each.name not in source.levels:
+            raise CannotCheck(f"{file}: names {each.name}, which the module does not define")
     if init and step:
-        return temporal.Specification(list(map(source.named, init)), source.named(step[0]), ())
-    if found := whole and temporal.split(source, source.named(whole[0])):
-        return found
+        return init, step[0]
+    if whole and (found := temporal.split(source, whole[0])) and found.next:
+        if found.other:
+            raise CannotCheck(f"{file}: its specification has more than Init, Next and fairness; use INIT and NEXT")
+        return found.init, found.next
     raise CannotCheck(f"{file}: names no specification of the form Init /\\ [][Next]_vars; use INIT and NEXT")
 
 
@@ -137,122 +214,6 @@ def _given_position(tool: Tool, texts: Mapping[str, str], source: Source, file: 
         )
     except sany.SpecError as error:
         raise CannotCheck(problem) from error
-    if found.level != Level.STATE:
+    if found.level != Level.STATE and not levels_in(source.behind(found)):
         raise CannotCheck(problem)
     return found
-
-
-def _position(source: Source, file: Path, given: Expression | None) -> tuple[Expression, Expression]:
-    """Return the position's variable or the given expression, and the expression for the sequence of events."""
-    plain = (name for name, each in source.definitions.items() if not each.parameters)
-    constants = (name for name in plain if source.levels.get(name) == Level.CONSTANT)
-    if not (loaded := [name for name in constants if reads_in(source.behind(source.named(name)))]):
-        raise CannotCheck(f"{file}: defines no constant that reads a log with ndJsonDeserialize or JsonDeserialize")
-
-    def is_loaded(value: Expression) -> bool:
-        return is_loaded(value.operands[0]) if value.operator == ex.SELECT else value.operator in loaded
-
-    uses = [each for each in source.walk() if each.operands and is_loaded(each.operands[0])]
-    sequences = {canonical(each.operands[0]): each.operands[0] for each in uses}
-    measured = {canonical(each.operands[0]) for each in uses if each.operator in ("Len", "DOMAIN")}
-    pairs = {
-        (variable, canonical(each.operands[0]))
-        for variable in map(source.named, given.names(Kind.VARIABLE) if given else source.variables)
-        for each in uses
-        if each.operator == ex.APPLY and _offset(source, each.operands[1], variable) is not None
-    }
-    if given is not None:
-        pairs = {(given, events) for events in {events for _, events in pairs} or measured}
-    pairs = {pair for pair in pairs if pair[1] in measured} or pairs
-    if len(pairs) == 1:
-        position, events = pairs.pop()
-        return position, sequences[events]
-    if given is None:
-        raise CannotCheck(
-            f"{file}: it is not clear which variable holds the position in the log; name it with --position "
-            f"(the variables are {', '.join(source.variables)})"
-        )
-    raise CannotCheck(
-        f"{file}: it is not clear which of {', '.join(loaded)} is the one sequence that --position indexes"
-    )
-
-
-def _offset(source: Source, index: Expression, variable: Expression) -> int | None:
-    """Return 0 if an index is the variable `i`, 1 if it is `i + 1` or `i'`, and otherwise None."""
-    forms = {variable: 0, source.named("+", variable, _ONE): 1, ex.built_in(ex.PRIME, variable): 1}
-    return next((offset for form, offset in forms.items() if canonical(form) == canonical(index)), None)
-
-
-def _indexes(expressions: Iterable[Expression], events: Expression) -> list[Expression]:
-    """Return the index of each of the expressions that reads one event."""
-    applications = (each.operands for each in expressions if each.operator == ex.APPLY)
-    return [index for sequence, index in applications if canonical(sequence) == canonical(events)]
-
-
-def _counts_consumed(source: Source, step: Expression, variable: Expression, events: Expression) -> bool:
-    """Return whether a position counts the events that were consumed, instead of naming the next one.
-
-    The next-state relation `step` of such a module reads only `Trace[i + 1]` or `Trace[i']`. Or it primes a definition
-    that reads `Trace[i]`, and never lets `i` pass the end. In case of doubt the result is False, because the other
-    mistake would leave the last event unchecked.
-    """
-    behind = list(source.behind(step))
-    offsets = {_offset(source, index, variable) for index in _indexes(behind, events)}
-    if 0 not in offsets:
-        return 1 in offsets
-    primed = source.behind(*(each for each in behind if each.operator == ex.PRIME and not each.operands[0].operands))
-    is_primed = any(_offset(source, index, variable) == 0 for index in _indexes(primed, events))
-    length, domain = canonical(source.named("Len", events)), canonical(ex.built_in("DOMAIN", events))
-    tests = [each for each in behind if each.operands and canonical(each.operands[0]) == canonical(variable)]
-    limits = (each.operands[1] for each in tests if each.operator == "<")
-    stops_before_end = any(canonical(source.expanded(each) or each) == length for each in limits)
-    inclusive = source.behind(*(each for each in tests if each.operator in ("\\leq", ">", "\\in")))
-    return is_primed and stops_before_end and {length, domain}.isdisjoint(map(canonical, inclusive))
-
-
-def _goals(source: Source, config: str, position: Expression) -> Iterator[Expression]:
-    """Yield P for each property `<>P` or `<>[]P` in which P concerns both the position and other variables."""
-    properties = map(source.named, tlc_config.names(config, "PROPERTY"))
-    for formula in (part.formula for each in properties for part in temporal.parts(source, each)):
-        if formula.operator == "<>":
-            [goal] = formula.operands[0].operands if formula.operands[0].operator == "[]" else formula.operands
-            if goal.level <= Level.STATE and {*source.variables_behind(goal)} > {*source.variables_behind(position)}:
-                yield goal
-
-
-def _watches_progress(source: Source, formula: Expression, position: Expression, events: Expression) -> bool:
-    """Return whether a formula only says how far the trace has got, or that it can go on."""
-    behind, own = list(source.behind(formula)), set(source.variables_behind(position))
-    if any(register_of(each, "TLCGet") in _REPORTS_PROGRESS for each in behind):
-        return True
-    enabled = (source.named(each.operands[0].operator) for each in behind if each.operator == "ENABLED")
-    if own.intersection(source.variables_behind(*enabled)):
-        return True
-    return {*source.variables_behind(formula)} == own and not _indexes(behind, events)
-
-
-def _formulas(
-    source: Source, config: str, name: str, position: Expression, events: Expression
-) -> tuple[str, dict[str, list[Expression]], SpecScope]:
-    """Return the configuration's sections that stay, the safety parts of each property, and what both amount to."""
-    not_checked = dict.fromkeys(tlc_config.names(config, "POSTCONDITION"), "a POSTCONDITION is not evaluated")
-
-    def kept(keyword: str) -> Iterator[str]:
-        for each in tlc_config.names(config, keyword):
-            if keyword != "ACTION_CONSTRAINT" and _watches_progress(source, source.named(each), position, events):
-                not_checked[each] = _OWN_DECISION
-            else:
-                yield each
-
-    keywords = ("INVARIANT", "CONSTRAINT", "ACTION_CONSTRAINT", "PROPERTY", "POSTCONDITION")
-    names = {keyword: list(kept(keyword)) for keyword in keywords}
-    properties = {}
-    for each in names["PROPERTY"]:
-        parts = temporal.parts(source, source.named(each))
-        if safety := [part.formula for part in parts if part.kind not in ("liveness", "fairness")]:
-            properties[each] = safety
-        if len(safety) < len(parts):
-            not_checked[f"the liveness of {each}" if safety else each] = "a finite trace cannot violate liveness"
-    sections = tlc_config.without(config, *keywords, "SPECIFICATION", "INIT", "NEXT", "ALIAS", "CHECK_DEADLOCK")
-    sections += "".join(f"{keyword} {each}\n" for keyword in keywords[:3] for each in names[keyword])
-    return sections, properties, SpecScope(name, (*names["INVARIANT"], *properties), not_checked, False)

@@ -27,7 +27,7 @@ from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
 STATES_MAX: Final = 10
 """The number of states at a refused event in which the nearest attempt is looked for."""
 EARLIER_SHOWN: Final = 3
-_INVERTED: Final = "if this violation is how the module signals success, remove the formula from the configuration"
+_INVERTED: Final = "if this violation is how the module signals success, name the formula with --set-aside"
 
 
 def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | None) -> Anomaly:

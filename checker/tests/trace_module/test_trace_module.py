@@ -1,6 +1,7 @@
 """Trace modules for plain TLC run unchanged, get our explanations, and are audited."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 from typing import Any, Final
@@ -55,6 +56,44 @@ def test_a_refusal_names_its_line_its_false_conjunct_and_the_state(tmp_path: Pat
     for text in ("bad.ndjson:4: Serve, event 3 of 3", "FALSE  ticket[c] = served + 1", "ticket: (a: 1, b: 2, c: 0)"):
         assert text in done.stdout and text in (tmp_path / "report.html").read_text()
     assert "What happened" not in (tmp_path / "report.html").read_text(), "these logs have no timeline to draw"
+    page = re.sub(r"(?s)<style.*?</style>|<[^>]*>", " ", (tmp_path / "report.html").read_text())
+    assert not re.findall(r".*\b(?:key|node)s?\b.*", done.stdout + page)
+
+
+def test_an_accepted_log_names_the_actions_taken_and_the_formulas_set_aside(tmp_path: Path) -> None:
+    verdict = check(tmp_path, TRACE, [draw("a", 1)])
+    assert verdict.scope.specs[0].actions == {"Reset": False, "Draw": True, "Serve": False}
+    assert any("did not check TraceMatched" in each for each in verdict.limits)
+
+
+@pytest.mark.deep
+def test_an_action_that_cannot_be_evaluated_does_not_change_the_verdict(tmp_path: Path) -> None:
+    module = module_with(tmp_path, COUNTS + "\nJump == \\E n \\in Nat : x' = n\nSpec == x = 0 /\\ [][Jump]_x")
+    verdict = check(tmp_path, module, values(1))
+    assert (verdict.status, verdict.scope.specs[0].actions) == ("accepted", {"Jump": None})
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("more", "config", "option"),
+    [
+        ("\nRule == [][x' > x]_x /\\ <>(x = 9)", "PROPERTY Rule", "--set-aside"),
+        ("\nRule == Len(Log) > 5", "POSTCONDITION Rule", "--set-aside"),
+        ('\nRule == TLCGet("distinct") < 2', "INVARIANT Rule", "--set-aside"),
+        ('\nRule == x = 1 => TLCSet("exit", TRUE)', "CONSTRAINT Rule", "--set-aside"),
+        ("\nRule == <>(i > Len(Log) /\\ x = 2)", "PROPERTY Rule", "--first-path"),
+    ],
+)
+def test_a_doubt_gives_no_verdict_until_an_option_settles_it(
+    tmp_path: Path, more: str, config: str, option: str
+) -> None:
+    module = module_with(
+        tmp_path, COUNTS.replace("x' = x + 1 /\\ x' =", "x' \\in {x + 1, x + 2} /\\ x' >=") + more, config
+    )
+    assert option in check(tmp_path, module, values(1, 2)).reasons[0]
+    options: dict[str, Any] = {"first_path": True} if option == "--first-path" else {"set_aside": ["Rule"]}
+    verdict = check(tmp_path, module, values(1, 2), **options)
+    assert verdict.status == "accepted" and any(option in each for each in verdict.limits)
 
 
 @pytest.mark.parametrize(
@@ -102,6 +141,19 @@ def test_a_position_may_count_the_consumed_events(tmp_path: Path, body: str) -> 
         (COUNTS + "\nx2[n \\in {1}] == x\nSmall == i > 1 => x2[1] < 2", "INVARIANT Small", "refused"),
         (COUNTS + "\nDone == <>(i > Len(Log) /\\ x = 3)", "PROPERTY Done", "refused"),
         (COUNTS + r""" /\ TLCSet(0, 9) /\ (i' > Len(Log) => TLCSet("exit", TRUE))""", "", "accepted"),
+        (COUNTS.replace("Log[i]", "Log[1 * i]") + r" /\ (i < Len(Log) => Log[i + 1].x > 0)", "", "unchecked"),
+        (
+            COUNTS.replace("Next", "Step") + r" Next == Step \/ (i > Len(Log) /\ x = 0 /\ UNCHANGED <<x, i>>)",
+            "",
+            "refused",
+        ),
+        (
+            READS
+            + r"Init == x = 0 /\ i = 0  Next == UNCHANGED <<x, i>> \/ "
+            + r"""(Log[TLCGet("level")].x = 9 /\ x' = 1 /\ i' = i)""",
+            "",
+            "refused",
+        ),
         ("Rd(f) == ndJsonDeserialize(f)\n" + COUNTS.replace("ndJsonDeserialize", "Rd"), "", "unchecked"),
         (COUNTS.replace("x = 0", "x \\in {}"), "", "unchecked"),
     ],
@@ -119,7 +171,7 @@ def test_a_refusal_is_explained_although_a_parameter_has_the_name_of_a_later_def
 
 @pytest.mark.deep
 def test_an_unclear_position_is_asked_for(tmp_path: Path) -> None:
-    module = module_with(tmp_path, "At(s, n) == s[n]\n" + COUNTS.replace("Log[i]", "At(Log, i)"))
+    module = module_with(tmp_path, COUNTS.replace("Log[i]", "Log[1 * i]"))
     assert "--position" in check(tmp_path, module, values(1)).reasons[0]
     assert statuses(check(tmp_path, module, values(1), values(2), position="i")) == ["accepted", "refused"]
 

@@ -1,0 +1,56 @@
+"""Finds the actions of the spec that the accepted behaviours take.
+
+Counting has its own runs of TLC, so that an action which is slow or impossible to evaluate cannot change a verdict.
+"""
+
+from collections.abc import Sequence
+from concurrent.futures import Executor
+from dataclasses import replace
+from typing import Final, cast
+
+from checker.errors import CannotCheck
+from checker.tla.actions import named_actions
+from checker.tla.literals import as_json, literal
+from checker.tla.tla_value import Set, parse
+from checker.trace_module.log import Log
+from checker.trace_module.module import TraceModule, spec_formulas
+from checker.trace_module.search import NOTES, Additions, Outcome, search
+
+GRACE_S: Final = 30.0
+"""The time that counting may take for a log, in addition to twice the time of the log's check."""
+
+
+def actions_taken(
+    module: TraceModule, accepted: Sequence[tuple[Log, Outcome]], pool: Executor
+) -> tuple[dict[str, bool | None], list[str]]:
+    """Return `SpecScope.actions` for one accepted behaviour of each log, and a note if the count is incomplete."""
+    try:
+        relation = spec_formulas(module, None).next
+        assert relation is not None
+        actions = [
+            (each.name, module.source.printer.operand(each.closed)) for each in named_actions(module.source, relation)
+        ]
+    except CannotCheck:
+        return {}, ["the spec's actions were not counted, because no Spec or Next apart from the trace's own was found"]
+    unchecked = replace(module.formulas, kept=[each for each in module.formulas.kept if each[0] == "CONSTRAINT"])
+    module = replace(module, formulas=unchecked, is_exhaustive=False)
+    taken: set[str] = set()
+
+    def is_counted(log: Log, checked: Outcome) -> bool:
+        wanted = [(literal(name), text) for name, text in actions if name not in taken]
+        if not wanted:
+            return True
+        notes = " \\cup ".join(
+            f"(IF {name} \\notin {NOTES} /\\ {text} THEN {{{name}}} ELSE {{}})" for name, text in wanted
+        )
+        try:
+            outcome = search(module, log, GRACE_S + 2 * checked.tlc.seconds, Additions(notes=notes))
+        except CannotCheck:
+            return False
+        taken.update(str(as_json(each)) for each in cast(Set, parse(outcome.notes)).members)
+        return outcome.refused_at is None
+
+    results = pool.map(lambda each: is_counted(*each), accepted)
+    failed = [log.file for (log, _), result in zip(accepted, results, strict=True) if not result]
+    notes = [f"TLC failed or took too long to count the spec's actions in {file}" for file in failed[:1]]
+    return {name: name in taken or (None if failed else False) for name, _ in actions}, notes

@@ -1,0 +1,224 @@
+r"""Decides what becomes of each conjunct of a configuration's invariants, constraints, properties and postconditions.
+
+Every module has its own way to report that the log was consumed, and some ways fail on a good log by design. The
+checker decides that by the position, and sets such a conjunct aside. Every other conjunct is checked, or else prevents
+acceptance.
+
+A conjunct is recognised by its *shape*: its disjuncts in words, sorted and joined by "or". For example,
+`l <= Len(Log) => ENABLED Next` has the shape "enabled or ended". The word for any unknown formula is "other".
+"""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from checker.errors import CannotCheck
+from checker.tla import expression as ex
+from checker.tla import temporal, tlc_config
+from checker.tla.expression import Expression, Kind, Level, canonical
+from checker.tla.tla_source import Source
+from checker.trace_module.inputs import EXIT_REGISTER, register_of
+from checker.trace_module.position import Position, unfolded
+
+_STOPPING: Final = ("unfinished", "exit or unfinished")
+"""The shapes of the invariants and constraints with which plain TLC explores no state after the last event."""
+_PROGRESS: Final = {
+    "INVARIANT": (*_STOPPING, "enabled or ended", "ended or queue"),
+    "CONSTRAINT": _STOPPING,
+    "PROPERTY": (
+        "<>(ended)",
+        "<>([](ended))",
+        "[](<>(ended))",
+        "[](<>(ended) or ended)",
+        "[]([](ended or queue) or ended)",
+    ),
+    "POSTCONDITION": ("diameter",),
+}
+KEYWORDS: Final = tuple(_PROGRESS)
+_AT_END: Final = {(">", 0): "ended", ("=", 1): "ended", ("\\leq", 0): "unfinished", ("/=", 1): "unfinished"}
+_NEGATED: Final = {"ended": "unfinished", "unfinished": "ended"}
+_ONLY_PROGRESS: Final = "it concerns only progress through the log, which the checker decides by the position"
+
+
+@dataclass
+class Formulas:
+    """The conjuncts of a configuration's formulas, sorted by what the checker does with them.
+
+    Attributes:
+        kept: The keyword, the name in the configuration and the formula of each conjunct that TLC gets.
+        goals: The name and the formula of each condition on the states after the last event.
+        set_aside: The reason why a conjunct is not checked, by its description.
+        undecided: A message for each conjunct that cannot be checked. No log may be accepted while there is one.
+        stops_at_end: Whether plain TLC would take no step after the last event.
+    """
+
+    kept: list[tuple[str, str, Expression]] = field(default_factory=list)
+    goals: list[tuple[str, Expression]] = field(default_factory=list)
+    set_aside: dict[str, str] = field(default_factory=dict)
+    undecided: list[str] = field(default_factory=list)
+    stops_at_end: bool = False
+
+    @property
+    def checked(self) -> tuple[str, ...]:
+        """The names of the formulas of which at least one conjunct is checked."""
+        names = [name for keyword, name, _ in self.kept if keyword != "CONSTRAINT"]
+        return tuple(dict.fromkeys([*names, *(name for name, _ in self.goals)]))
+
+
+class _Conjunct(NamedTuple):
+    """`names` has the definitions that lead to the conjunct, beginning with the one in the configuration."""
+
+    keyword: str
+    names: tuple[str, ...]
+    formula: Expression
+
+
+def sort_formulas(
+    source: Source, config: str, position: Position, step: Expression, set_aside: Collection[str]
+) -> Formulas:
+    """Sort the conjuncts of a configuration whose next-state relation is `step`.
+
+    A name in `set_aside` removes those of its conjuncts that cannot be checked or, if there are none, all of them.
+    Raises CannotCheck if such a name is no formula of the configuration, nor a conjunct of one.
+    """
+    shapes, result = _Shapes(source, position, step), Formulas()
+    wholes = [
+        _Conjunct(word, (name,), source.named(name)) for word in KEYWORDS for name in tlc_config.names(config, word)
+    ]
+    conjuncts = [each for whole in wholes for each in _conjuncts(source, whole)]
+    if unknown := set(set_aside).difference(*(each.names for each in conjuncts)):
+        raise CannotCheck(f"--set-aside is {min(unknown)!r}; name a formula of the configuration, or a conjunct of one")
+    progress = {each: shape for each in conjuncts if (shape := shapes.of(each.formula)) in _PROGRESS[each.keyword]}
+    obstacles = {each: why for each in conjuncts if each not in progress and (why := _obstacle(shapes, each))}
+    entirely = set(set_aside).difference(*(each.names for each in obstacles))
+    for each in conjuncts:
+        name, text = each.names[0], source.text(each.formula)
+        description = name if text == name else f"{text} in {name}"
+        if each in progress:
+            result.set_aside[description] = _ONLY_PROGRESS
+            result.stops_at_end |= progress[each] in _STOPPING
+        elif set(each.names).intersection(set_aside if each in obstacles else entirely):
+            result.set_aside[description] = "--set-aside names it"
+        elif each in obstacles:
+            result.undecided.append(
+                f"the checker cannot evaluate {description}, which {obstacles[each]}; "
+                f"check it with plain TLC, and pass --set-aside {each.names[-1]}"
+            )
+        elif goal := shapes.goal(each.formula):
+            result.goals.append((name, goal))
+        elif each.keyword == "PROPERTY":
+            result.kept += ((each.keyword, name, part.formula) for part in temporal.parts(source, each.formula))
+        else:
+            result.kept.append((each.keyword, name, each.formula))
+    if tlc_config.check_deadlock(config) is not False:
+        if shapes.has_conditional_end():
+            result.goals.append(("CHECK_DEADLOCK", Expression(Kind.BUILT_IN, "ENABLED", (step,), Level.STATE)))
+        result.set_aside["deadlock"] = _ONLY_PROGRESS
+    return result
+
+
+def _conjuncts(source: Source, whole: _Conjunct) -> Iterator[_Conjunct]:
+    """Split a formula through definitions and LETs. A property `[]P` becomes an invariant."""
+    keyword, names, formula = whole
+    if formula.operator == ex.AND:
+        for each in formula.operands:
+            yield from _conjuncts(source, _Conjunct(keyword, names, each))
+    elif formula.operator == "[]" and keyword == "PROPERTY" and formula.operands[0].level <= Level.STATE:
+        yield from _conjuncts(source, _Conjunct("INVARIANT", names, formula.operands[0]))
+    elif body := source.expanded(formula):
+        names += (formula.name,) if formula.kind == Kind.DEFINITION else ()
+        parts = list(_conjuncts(source, _Conjunct(keyword, names, body)))
+        is_whole = len(parts) == 1 and parts[0].keyword == keyword
+        yield from [parts[0]._replace(formula=formula)] if is_whole else parts
+    else:
+        yield whole
+
+
+def _obstacle(shapes: "_Shapes", conjunct: _Conjunct) -> str | None:
+    """Return the reason why the search cannot evaluate a conjunct as plain TLC does, or None if it can."""
+    keyword, _, formula = conjunct
+    if keyword == "POSTCONDITION":
+        return "is a POSTCONDITION"
+    calls = (each for each in shapes.source.behind(formula) if ex.spelling(each.operator) == "TLCGet")
+    if any(register_of(each, "TLCGet") != "config" for each in calls):
+        return "depends on the order of the search, through TLCGet"
+    if keyword != "PROPERTY" or shapes.goal(formula):
+        return None
+    return None if all(each.is_safety for each in temporal.parts(shapes.source, formula)) else "may concern liveness"
+
+
+@dataclass(frozen=True)
+class _Shapes:
+    source: Source
+    position: Position
+    step: Expression
+
+    def of(self, formula: Expression) -> str:
+        return " or ".join(sorted(self._disjuncts(formula)))
+
+    def goal(self, formula: Expression) -> Expression | None:
+        """Return P if a formula is `<>P` or `<>[]P`, and one conjunct of P says that the log has ended."""
+        if (formula := unfolded(self.source, formula)).operator != "<>":
+            return None
+        inner = unfolded(self.source, formula.operands[0])
+        goal = inner.operands[0] if inner.operator == "[]" else inner
+        parts = _conjuncts(self.source, _Conjunct("", (), goal))
+        return goal if goal.level <= Level.STATE and any(self.of(each.formula) == "ended" for each in parts) else None
+
+    def has_conditional_end(self) -> bool:
+        r"""Return whether the module avoids the final deadlock by a step like `l > Len(Log) /\ P /\ UNCHANGED vars`."""
+        actions = (each for each in self.source.behind(self.step) if each.operator == ex.AND and each.is_action)
+        stuttering = (each for each in actions if not any(part.operator == ex.PRIME for part in each.walk()))
+        for action in stuttering:
+            guards = ex.all_of(each for each in action.operands if not each.is_action)
+            shapes = {self.of(each.formula) for each in _conjuncts(self.source, _Conjunct("", (), guards))}
+            if shapes > {"ended"}:
+                return True
+        return False
+
+    def _disjuncts(self, formula: Expression) -> set[str]:
+        formula = unfolded(self.source, formula)
+        match ex.spelling(formula.operator), formula.operands:
+            case "FALSE", _:
+                return set()
+            case ex.OR, parts:
+                return {word for each in parts for word in self._disjuncts(each)}
+            case ex.NOT, (operand,):
+                return {self._negated(operand)}
+            case "=>", (condition, then):
+                return {self._negated(condition), *self._disjuncts(then)}
+            case ex.IF, (condition, then, otherwise) if then.operator == "TRUE":
+                return self._disjuncts(condition) | self._disjuncts(otherwise)
+            case ex.IF, (condition, then, otherwise) if otherwise.operator == "TRUE":
+                return {self._negated(condition), *self._disjuncts(then)}
+            case ("Print", (_, value)) | ("Assert", (value, _)):
+                return self._disjuncts(value)
+            case "TLCSet", (register, value) if register.name == str(EXIT_REGISTER):
+                return {"exit"} if value.operator == "TRUE" else {"exit", self._negated(value)}
+            case "[]" | "<>", (operand,):
+                return {f"{formula.operator}({self.of(operand)})"}
+        return {self._word(formula)}
+
+    def _negated(self, formula: Expression) -> str:
+        return _NEGATED.get(self.of(formula), "other")
+
+    def _word(self, formula: Expression) -> str:
+        source = self.source
+        match formula.operator, formula.operands:
+            case "ENABLED", (action,) if canonical(unfolded(source, action)) == canonical(unfolded(source, self.step)):
+                return "enabled"
+            case "=" | ">" | "\\geq" | "/=", (left, right) if register_of(left, "TLCGet") == "queue":
+                return "queue" if right.kind == Kind.NUMBER and right.name in ("0", "1") else "other"
+        if comparison := self.position.comparison(source, formula):
+            return _AT_END.get(comparison, "other")
+        if diameter := next(filter(_is_diameter, source.behind(formula)), None):
+            # The diameter counts the initial state, which may or may not have consumed an event.
+            comparison = Position(self.position.events, diameter).comparison(source, formula)
+            return "diameter" if comparison in (("=", 0), ("=", 1), (">", -1), (">", 0)) else "other"
+        return "other"
+
+
+def _is_diameter(value: Expression) -> bool:
+    if value.operator == ex.SELECT:
+        return register_of(value.operands[0], "TLCGet") == "stats" and value.operands[1].name == "diameter"
+    return register_of(value, "TLCGet") == "diameter"
