@@ -10,6 +10,8 @@
 (* pages.py in impl/origin/pages; pages.toml replays its events.           *)
 (***************************************************************************)
 
+CONSTANTS ETag, Place
+
 VARIABLES
     current,    \* the ETag at the origin
     pages,      \* the pages in any node's cache, as [etag, place, content]
@@ -43,15 +45,15 @@ Send(some) ==
 Start(version) == sent = {} /\ etag' = version /\ UNCHANGED <<current, pages, sent>>
 Close == sent' = {} /\ UNCHANGED <<current, pages, etag>>
 
-(* The parameters are read off the step, so that TLC can check a step with *)
-(* any ETags and places.  PagesMC enumerates the steps for a few of them.  *)
 Next ==
-    \/ Replace(current') \/ Start(etag') \/ Close
-    \/ Send(sent' \ sent)
-    \/ \E new \in pages' \ pages : Fetch(new.etag, {page.place : page \in pages' \ pages})
-    \/ Evict(pages \ pages')
+    \/ \E version \in ETag : Replace(version) \/ Start(version)
+    \/ \E version \in ETag, places \in SUBSET Place : Fetch(version, places)
+    \/ \E some \in SUBSET pages : Send(some) \/ Evict(some)
+    \/ Close
 
 Spec == Init /\ [][Next]_vars
 
 OneVersion == \A page \in sent : page.content = etag
+
+THEOREM NoResponseMixesTwoVersions == Spec => []OneVersion
 =============================================================================
