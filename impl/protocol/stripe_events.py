@@ -28,6 +28,17 @@ class _Event(msgspec.Struct, frozen=True, tag=True, tag_field="event", kw_only=T
     cause: tuple[str, ...] = ()
 
 
+class LocateStripe(_Event, frozen=True, kw_only=True):
+    """A node states the replicas of a stripe's slot in its membership epoch, on which all nodes must agree.
+
+    `active` is the number of nodes that take shards in that epoch.
+    """
+
+    epoch: int
+    replicas: tuple[str, ...]
+    active: int
+
+
 class StoreShard(_Event, frozen=True, kw_only=True):
     """A node has durably stored a shard of a stripe, or has found that it already has an intact copy."""
 
@@ -121,7 +132,8 @@ class RetireShard(_Event, frozen=True, kw_only=True):
 
 
 StripeEvent = (
-    StoreShard
+    LocateStripe
+    | StoreShard
     | FindShards
     | VerifyShards
     | StoreStripe

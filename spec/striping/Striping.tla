@@ -21,41 +21,64 @@
 (*    any later time, which covers loss, delay and duplication.            *)
 (*  - Ballots.  Any head that one replica has accepted may yet be chosen   *)
 (*    (Register.tla), so all of them count.                                *)
-(*  - Placement and membership.  A task may store a shard on any node, and *)
-(*    aim at any arrangement, whatever its view of the cluster is.         *)
+(*  - Placement.  A task may store a shard on any node, and aim at any     *)
+(*    arrangement.                                                         *)
+(*  - The order of epochs.  Nodes agree on what each epoch says, but may   *)
+(*    be in any epoch.  So the promises protect the heads of the replicas  *)
+(*    that keep the slot through all epochs.                               *)
 (*                                                                         *)
 (* Not covered here, but only by the simulator: racks, the stripes of      *)
 (* unfinished uploads, and when a node that is leaving may be removed.     *)
 (*                                                                         *)
-(* StripingMC.tla states the promises.  The code is impl/node/erasure,     *)
-(* and manifest.toml replays its events with these actions.                *)
+(* The models state the promises that need history.  The code is           *)
+(* impl/node/erasure, and manifest.toml replays its events.                *)
 (***************************************************************************)
 EXTENDS Codes
 
+CONSTANTS
+    Node, Disk, Task,
+    Code,       \* the codes that a stripe may have
+    Copy,       \* the pairs <<node, index>> that may be stored
+    View        \* records [epoch, replicas, active]: the replicas of the stripe's slot in an epoch,
+                \* and the number of nodes that take shards
+
 VARIABLES
+    code,       \* part of the stripe's name, so it never changes
+    views,      \* the views that any node has had
+    located,    \* <<node, view>>: the node's present view
     disk,       \* the copies <<node, index>> that are fsynced
     corrupt,    \* those of them that no longer match their checksum
     wrong,      \* those that match it, but are not what the client's bytes encode to
     tainted,    \* the tasks that have computed such shards
     seen,       \* <<task, copy>>: the holder has reported to the task that it has the copy
     verified,   \* those of them for which it has read the copy, and compared its checksum
-    marks,      \* <<task, copy>>: the task wants to delete the copy; in the holder's memory
+    marks,      \* <<task, copy, view>>: the task wants to delete the copy; in the holder's memory
     pins,       \* <<task, replica>>: a head that names the stripe is being accepted; in memory
     admits,     \* those of them for which the replica has found enough shards
     named,      \* the replicas with an accepted head that names the stripe
-    denied      \* <<task, replica>>: the replica has reported to the task that it has no use for
-                \* the stripe
+    denied      \* <<task, replica, view>>: the replica has reported to the task that it has no
+                \* use for the stripe
 
 files == <<disk, corrupt, wrong>>
-vars == <<files, tainted, seen, verified, marks, pins, admits, named, denied>>
+layout == <<code, views, located>>
+vars == <<layout, files, tainted, seen, verified, marks, pins, admits, named, denied>>
 
 Init ==
+    /\ code \in Code /\ views = {} /\ located = {}
     /\ disk = {} /\ corrupt = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}
     /\ marks = {} /\ pins = {} /\ admits = {} /\ named = {} /\ denied = {}
 
 Of(t, pairs) == {p[2] : p \in {q \in pairs : q[1] = t}}
 Without(t, pairs) == {p \in pairs : p[1] # t}
 Unmarked(S) == {p \in marks : p[2] \notin S}
+
+(* A node looks up the membership.  Writers, holders and replicas all do   *)
+(* so, and must agree, so that no task can choose whom it has to ask.      *)
+LocateStripe(n, v) ==
+    /\ \A other \in views : other.epoch = v.epoch => other = v
+    /\ views' = views \cup {v}
+    /\ located' = Without(n, located) \cup {<<n, v>>}
+    /\ UNCHANGED <<code, files, tainted, seen, verified, marks, pins, admits, named, denied>>
 
 -----------------------------------------------------------------------------
 (* Holders.                                                                *)
@@ -68,26 +91,34 @@ StoreShard(t, s) ==
     /\ wrong' = IF t \in tainted /\ s \notin disk \ corrupt THEN wrong \cup {s} ELSE wrong
     /\ seen' = seen \cup {<<t, s>>}
     /\ marks' = Unmarked({s})
-    /\ UNCHANGED <<tainted, verified, pins, admits, named, denied>>
+    /\ UNCHANGED <<layout, tainted, verified, pins, admits, named, denied>>
 
 (* The holder looks only at the names of its files.                        *)
 FindShards(t, S) ==
     /\ S \subseteq disk
     /\ seen' = seen \cup ({t} \X S)
     /\ marks' = Unmarked(S)     \* the asker relies on them
-    /\ UNCHANGED <<files, tainted, verified, pins, admits, named, denied>>
+    /\ UNCHANGED <<layout, files, tainted, verified, pins, admits, named, denied>>
 
 VerifyShards(t, S) ==
     /\ S \subseteq disk \ corrupt
     /\ verified' = verified \cup ({t} \X S)
     /\ marks' = Unmarked(S)     \* the asker may delete its own
-    /\ UNCHANGED <<files, tainted, seen, pins, admits, named, denied>>
+    /\ UNCHANGED <<layout, files, tainted, seen, pins, admits, named, denied>>
 
 -----------------------------------------------------------------------------
 (* Writing.  The coordinator proposes a head only after this.              *)
-StoreStripe(t, c, counted) ==
+StoreStripe(t, counted) ==
     /\ counted \subseteq Of(t, seen)
-    /\ IsDurable(c, counted)
+    /\ IsDurable(code, counted)
+    /\ UNCHANGED vars
+
+(* The only node of a cluster stores every shard.  Its disks take the      *)
+(* place of nodes in `onDisks'.                                            *)
+StoreOnDisks(t, n, onDisks) ==
+    /\ \E v \in views : v.active = 1
+    /\ {n} \X Indexes(code) \subseteq Of(t, seen)
+    /\ IsDurable(code, onDisks)
     /\ UNCHANGED vars
 
 (* That was long ago if the proposal was delayed, or an upload was         *)
@@ -95,77 +126,77 @@ StoreStripe(t, c, counted) ==
 PinStripe(t, r) ==
     /\ pins' = pins \cup {<<t, r>>}
     /\ seen' = Without(t, seen)
-    /\ UNCHANGED <<files, tainted, verified, marks, admits, named, denied>>
+    /\ UNCHANGED <<layout, files, tainted, verified, marks, admits, named, denied>>
 
 (* It does not ask for a spare shard: a head that is chosen must reach     *)
 (* replicas that are behind, even while m holders are down.                *)
-AdmitStripe(t, r, c, counted) ==
+AdmitStripe(t, r, counted) ==
     /\ <<t, r>> \in pins
     /\ counted \subseteq Of(t, seen)
-    /\ Decodable(c, IndexesOf(counted))
+    /\ Decodable(code, IndexesOf(counted))
     /\ admits' = admits \cup {<<t, r>>}
-    /\ UNCHANGED <<files, tainted, seen, verified, marks, pins, named, denied>>
+    /\ UNCHANGED <<layout, files, tainted, seen, verified, marks, pins, named, denied>>
 
 (* The replica accepts the head (Accept of Register.tla).                  *)
 NameStripe(t, r) ==
     /\ <<t, r>> \in admits
     /\ named' = named \cup {r}
-    /\ UNCHANGED <<files, tainted, seen, verified, marks, pins, admits, denied>>
+    /\ UNCHANGED <<layout, files, tainted, seen, verified, marks, pins, admits, denied>>
 
 (* The pin stays until the head is durable, or has failed.                 *)
 UnpinStripe(T, r) ==
     /\ pins' = pins \ (T \X {r})
     /\ admits' = admits \ (T \X {r})
-    /\ UNCHANGED <<files, tainted, seen, verified, marks, named, denied>>
+    /\ UNCHANGED <<layout, files, tainted, seen, verified, marks, named, denied>>
 
 (* The last such head is replaced by one without the stripe.               *)
 Unname(r) ==
     /\ named' = named \ {r}
-    /\ UNCHANGED <<files, tainted, seen, verified, marks, pins, admits, denied>>
+    /\ UNCHANGED <<layout, files, tainted, seen, verified, marks, pins, admits, denied>>
 
 -----------------------------------------------------------------------------
 (* Repair.  A source that is wanted itself is simply copied.               *)
-RebuildShards(t, c, sources, wanted) ==
+RebuildShards(t, sources, wanted) ==
     /\ sources \subseteq disk
     /\ sources \cap corrupt = {}
-    /\ CanRebuild(c, IndexesOf(sources), wanted)
+    /\ CanRebuild(code, IndexesOf(sources), wanted)
     /\ tainted' = IF sources \cap (corrupt \cup wrong) = {} THEN tainted ELSE tainted \cup {t}
-    /\ UNCHANGED <<files, seen, verified, marks, pins, admits, named, denied>>
+    /\ UNCHANGED <<layout, files, seen, verified, marks, pins, admits, named, denied>>
 
 -----------------------------------------------------------------------------
 (* Deleting.                                                               *)
 MarkShard(t, s) ==
-    /\ marks' = Without(t, Unmarked({s})) \cup {<<t, s>>}
+    /\ marks' = Without(t, Unmarked({s})) \cup {<<t, s, v>> : v \in Of(s[1], located)}
     /\ verified' = Without(t, verified)
     /\ denied' = Without(t, denied)
-    /\ UNCHANGED <<files, tainted, seen, pins, admits, named>>
+    /\ UNCHANGED <<layout, files, tainted, seen, pins, admits, named>>
 
 Delete(S) ==
     /\ disk' = disk \ S
     /\ corrupt' = corrupt \ S
     /\ wrong' = wrong \ S
     /\ marks' = Unmarked(S)
-    /\ UNCHANGED <<tainted, seen, verified, pins, admits, named, denied>>
+    /\ UNCHANGED <<layout, tainted, seen, verified, pins, admits, named, denied>>
 
 DenyStripe(t, r) ==
     /\ r \notin named
     /\ {p \in pins : p[2] = r} = {}
-    /\ denied' = denied \cup {<<t, r>>}
-    /\ UNCHANGED <<files, tainted, seen, verified, marks, pins, admits, named>>
+    /\ denied' = denied \cup {<<t, r, v>> : v \in Of(r, located)}
+    /\ UNCHANGED <<layout, files, tainted, seen, verified, marks, pins, admits, named>>
 
 (* Garbage.  A quorum would not do: one replica's head may yet be chosen.  *)
-CollectShard(t, s, replicas) ==
-    /\ <<t, s>> \in marks
-    /\ replicas \subseteq Of(t, denied)
+CollectShard(t, s, v) ==
+    /\ s \in Of(t, marks)
+    /\ \A r \in v.replicas : <<t, r, v>> \in denied
     /\ Delete({s})
 
 (* A copy that has moved, or that two repairs have made twice.  Among      *)
 (* tasks that aim at different arrangements, the last one to set its mark  *)
 (* has removed the marks of the others from its own `target'.              *)
-RetireShard(t, s, c, target, nodes) ==
-    /\ <<t, s>> \in marks
+RetireShard(t, s, target, v) ==
+    /\ <<t, s, v>> \in marks
     /\ s \notin target
-    /\ IsWhole(c, target, nodes)
+    /\ IsWhole(code, target, v.active)
     /\ target \subseteq Of(t, verified)
     /\ Delete({s})
 
@@ -175,18 +206,42 @@ Crash(n) ==
     /\ marks' = {p \in marks : p[2][1] # n}
     /\ pins' = {p \in pins : p[2] # n}
     /\ admits' = {p \in admits : p[2] # n}
-    /\ UNCHANGED <<files, tainted, seen, verified, named, denied>>
+    /\ UNCHANGED <<layout, files, tainted, seen, verified, named, denied>>
 
 LoseDisk(n) == Delete({s \in disk : s[1] = n})
 
 Corrupt(s) ==
     /\ s \in disk \ corrupt
     /\ corrupt' = corrupt \cup {s}
-    /\ UNCHANGED <<disk, wrong, tainted, seen, verified, marks, pins, admits, named, denied>>
+    /\ UNCHANGED <<layout, disk, wrong, tainted, seen, verified, marks, pins, admits, named, denied>>
 
 (* A holder was killed between an fsync and its reply, or a power cut has  *)
 (* undone a deletion.                                                      *)
 Reappear(S) ==
     /\ disk' = disk \cup S
-    /\ UNCHANGED <<corrupt, wrong, tainted, seen, verified, marks, pins, admits, named, denied>>
+    /\ UNCHANGED <<layout, corrupt, wrong, tainted, seen, verified, marks, pins, admits, named, denied>>
+
+-----------------------------------------------------------------------------
+Next ==
+    \/ \E n \in Node, v \in View : LocateStripe(n, v)
+    \/ \E t \in Task :
+           \/ \E s \in Copy : StoreShard(t, s) \/ MarkShard(t, s)
+           \/ \E S \in SUBSET Copy : FindShards(t, S) \/ VerifyShards(t, S) \/ StoreStripe(t, S)
+           \/ \E n \in Node, S \in SUBSET (Disk \X Indexes(code)) : StoreOnDisks(t, n, S)
+           \/ \E r \in Node : PinStripe(t, r) \/ NameStripe(t, r) \/ DenyStripe(t, r)
+           \/ \E r \in Node, S \in SUBSET Copy : AdmitStripe(t, r, S)
+           \/ \E S \in SUBSET Copy, wanted \in SUBSET Indexes(code) : RebuildShards(t, S, wanted)
+           \/ \E s \in Copy, v \in views : CollectShard(t, s, v)
+           \/ \E s \in Copy, S \in SUBSET Copy, v \in views : RetireShard(t, s, S, v)
+    \/ \E T \in SUBSET Task, r \in Node : UnpinStripe(T, r)
+    \/ \E n \in Node : Unname(n) \/ Crash(n) \/ LoseDisk(n)
+    \/ \E s \in Copy : Corrupt(s)
+    \/ \E S \in SUBSET Copy : Reappear(S)
+
+Spec == Init /\ [][Next]_vars
+
+Good == disk \ (corrupt \cup wrong)
+
+(* Readers take any shards that match their checksums.                     *)
+DecodedIsWritten == wrong = {}
 =============================================================================

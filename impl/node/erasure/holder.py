@@ -118,6 +118,17 @@ class ShardHolder:
         """Return a new task id, (node, incarnation, number), which identifies one attempt in the whole cluster."""
         return self._topology.node_id, self._topology.identity.incarnation, next(self._numbers)
 
+    def trace_view(self, slot: int, stripe: PartRef, task: events.Task) -> None:
+        """Record in the trace what this node's membership epoch says about a stripe's slot (spec: LocateStripe)."""
+        if self._tracer.is_complete:
+            now = self._epochs.current
+            replicas, active = now.groups[slot].nodes, len(now.nodes("active"))
+            self._tracer.emit(
+                events.LocateStripe(
+                    stripe=traced(slot, stripe), task=task, epoch=now.epoch, replicas=replicas, active=active
+                )
+            )
+
     async def put(self, slot: int, name: str, chunks: Sequence[bytes], task: events.Task, *, verified: bool) -> str:
         """Store and fsync the file of a shard, and return the id of the StoreShard event, or "" without tracing.
 
@@ -222,6 +233,7 @@ class ShardHolder:
             return None
         task, event = self.new_task(), ""
         if found := shard.named(key[1]):
+            self.trace_view(key[0], found[0], task)
             event = self._tracer.emit(events.MarkShard(stripe=traced(key[0], found[0]), task=task, index=found[1]))
         self.marks[key] = GcMark(key, task, event, self._clock.monotonic_s())
         return self.marks[key]
@@ -272,6 +284,8 @@ class ShardHolder:
     def _trace_found(self, ask: StripeQuery, indexes: tuple[int, ...], is_verified: bool) -> str:
         if ask.task is None or not indexes or not self._tracer.is_complete:
             return ""
+        if is_verified:
+            self.trace_view(ask.slot, ask.stripe, ask.task)
         kind = events.VerifyShards if is_verified else events.FindShards
         stripe = traced(ask.slot, ask.stripe)
         return self._tracer.emit(kind(stripe=stripe, task=ask.task, cause=causes(ask.cause), indexes=indexes))

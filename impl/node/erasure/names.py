@@ -206,4 +206,6 @@ class StripePinning:
     ) -> str:
         if task is None or not self._tracer.is_complete:
             return ""
+        if kind is events.DenyStripe:
+            self._holders.own.trace_view(slot, stripe, task)
         return self._tracer.emit(kind(stripe=traced(slot, stripe), task=task, cause=causes(cause)))

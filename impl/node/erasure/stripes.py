@@ -109,6 +109,7 @@ class Stripes:
         code = shard.code_of(stripe)
         layout = self._homes.of(slot, code)
         targets, task = _at_home(layout.nodes), self._holders.own.new_task()
+        self._holders.own.trace_view(slot, stripe, task)
         stored: Seen = {}
 
         def suffice(copies: Collection[Copy]) -> bool:

@@ -4,6 +4,9 @@
 (* steps, and what is promised.  There is one writer, one task for each    *)
 (* replica, and a few that repair and delete.  Any of them may give up at  *)
 (* any step, as it does when its node crashes.                             *)
+(*                                                                         *)
+(* These are only some steps of Next, which allows larger codes than in    *)
+(* StripingAnyMC.                                                          *)
 (***************************************************************************)
 EXTENDS Striping
 
@@ -29,19 +32,24 @@ VARIABLES
 ghosts == <<collected, faults, losses, spare>>
 own == <<writer, admitted, rebuilt, ghosts>>
 
-Code == [k |-> K, local |-> Local, m |-> M]
-Node == 0..(Nodes - 1)
-Home == {<<i, i>> : i \in Indexes(Code)}
-Good == disk \ (corrupt \cup wrong)
+Holder == 0..(Nodes - 1)
+MCNode == Holder \cup Replica
+MCTask == {"writer"} \cup Replica \cup Collector \cup Repairer \cup Retirer
+MCCode == {[k |-> K, local |-> Local, m |-> M]}
+MCCopy == Holder \X (0..(K + Local + M - 1))
+OnlyView == [epoch |-> 0, replicas |-> Replica, active |-> Nodes]
+MCView == {OnlyView}
+
+Home == {<<i, i>> : i \in 0..(K + Local + M - 1)}
 
 MCInit ==
-    /\ IF IsWritten
-       THEN /\ disk = Home /\ named = Replica
-            /\ corrupt = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}
-            /\ marks = {} /\ pins = {} /\ admits = {} /\ denied = {}
-       ELSE Init
+    /\ code \in Code /\ views = View /\ located = Node \X View
+    /\ disk = IF IsWritten THEN Home ELSE {}
+    /\ named = IF IsWritten THEN Replica ELSE {}
+    /\ corrupt = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}
+    /\ marks = {} /\ pins = {} /\ admits = {} /\ denied = {}
     /\ writer = IF IsWritten THEN "acknowledged" ELSE "idle"
-    /\ spare = IF IsWritten THEN Tolerance(Code) ELSE 0
+    /\ spare = IF IsWritten THEN Tolerance(code) ELSE 0
     /\ admitted = [r \in Replica |-> {}]
     /\ rebuilt = [t \in Repairer |-> {}]
     /\ collected = {}
@@ -54,13 +62,13 @@ Write ==
        /\ writer' = "storing"
        /\ UNCHANGED <<admitted, rebuilt, faults, losses, spare>>
     \/ /\ writer = "storing"
-       /\ StoreStripe("writer", Code, Of("writer", seen))
+       /\ StoreStripe("writer", Of("writer", seen))
        /\ writer' = "proposed"
        /\ UNCHANGED <<admitted, rebuilt, ghosts>>
     \/ /\ writer = "proposed"
        /\ 2 * Cardinality(named) > Cardinality(Replica)
        /\ writer' = "acknowledged"
-       /\ spare' = Min(Tolerance(Code), 1)
+       /\ spare' = Min(Tolerance(code), 1)
        /\ UNCHANGED <<vars, admitted, rebuilt, collected, faults, losses>>
 
 (* The proposal may arrive at any time, and again.  So the coordinator's   *)
@@ -70,7 +78,7 @@ Accept(r) ==
        /\ PinStripe(r, r) /\ UNCHANGED own
     \/ /\ <<r, r>> \in pins /\ admitted[r] = {} /\ r \notin named
        /\ \/ \E s \in disk \ Of(r, seen) : FindShards(r, {s}) /\ UNCHANGED own
-          \/ /\ AdmitStripe(r, r, Code, Of(r, seen))
+          \/ /\ AdmitStripe(r, r, Of(r, seen))
              /\ admitted' = [admitted EXCEPT ![r] = Of(r, seen)]
              /\ UNCHANGED <<writer, rebuilt, ghosts>>
     \/ NameStripe(r, r) /\ UNCHANGED own
@@ -93,24 +101,24 @@ Collect(t) ==
        /\ \E s \in disk : MarkShard(t, s) /\ UNCHANGED own
     \/ /\ Of(t, marks) # {}
        /\ \E r \in Replica : DenyStripe(t, r) /\ UNCHANGED own
-    \/ /\ \E s \in disk : CollectShard(t, s, Replica) /\ collected' = collected \cup {s}
+    \/ /\ \E s \in disk : CollectShard(t, s, OnlyView) /\ collected' = collected \cup {s}
        /\ UNCHANGED <<writer, admitted, rebuilt, faults, losses, spare>>
 
 Repair(t) ==
     \/ /\ rebuilt[t] = {}
        /\ \E i \in Moved, sources \in SUBSET disk :
-              /\ RebuildShards(t, Code, sources, {i})
+              /\ RebuildShards(t, sources, {i})
               /\ rebuilt' = [rebuilt EXCEPT ![t] = {i}]
        /\ UNCHANGED <<writer, admitted, ghosts>>
     \/ /\ Of(t, seen) = {}
-       /\ \E i \in rebuilt[t], n \in Node : StoreShard(t, <<n, i>>) /\ collected' = collected \ {<<n, i>>}
+       /\ \E i \in rebuilt[t], n \in Holder : StoreShard(t, <<n, i>>) /\ collected' = collected \ {<<n, i>>}
        /\ UNCHANGED <<writer, admitted, rebuilt, faults, losses, spare>>
 
 Retire(t) ==
     /\ \/ \E s \in disk : s[2] \in Moved /\ Of(t, marks) = {} /\ MarkShard(t, s)
        \/ Of(t, marks) # {} /\ \E s \in disk : VerifyShards(t, {s})
-       \/ \E s \in Of(t, marks), n \in Node :
-              RetireShard(t, s, Code, {h \in Home : h[2] # s[2]} \cup {<<n, s[2]>>}, Nodes)
+       \/ \E s \in Of(t, marks), n \in Holder :
+              RetireShard(t, s, {h \in Home : h[2] # s[2]} \cup {<<n, s[2]>>}, OnlyView)
     /\ UNCHANGED own
 
 Lose ==
@@ -125,13 +133,13 @@ Lose ==
 (* a copy that has been lost since.                                        *)
 BeWhole ==
     /\ writer = "acknowledged" /\ spare > 0 /\ Home \subseteq Good
-    /\ spare' = Tolerance(Code)
+    /\ spare' = Tolerance(code)
     /\ losses' = IF marks = {} THEN 0 ELSE losses
     /\ UNCHANGED <<vars, writer, admitted, rebuilt, collected, faults>>
 
-Next ==
+MCNext ==
     \/ Write \/ Lose \/ BeWhole
-    \/ \E n \in Node : Crash(n) /\ UNCHANGED own
+    \/ \E n \in Holder : Crash(n) /\ UNCHANGED own
     \/ /\ \E s \in collected : Reappear({s}) /\ collected' = collected \ {s}
        /\ UNCHANGED <<writer, admitted, rebuilt, faults, losses, spare>>
     \/ \E r \in Replica : Accept(r) \/ Overwrite(r)
@@ -139,18 +147,15 @@ Next ==
     \/ \E t \in Repairer : Repair(t)
     \/ \E t \in Retirer : Retire(t)
 
-Spec == MCInit /\ [][Next]_<<vars, own>>
+MCSpec == MCInit /\ [][MCNext]_<<vars, own>>
 
 -----------------------------------------------------------------------------
 (* An acknowledged stripe survives one loss, and as many as its code bears *)
 (* once it has been whole.  No move or repair takes any of that away.      *)
-AcknowledgedIsDecodable == spare > 0 /\ losses <= spare => Survives(Code, Good, spare - losses)
+AcknowledgedIsDecodable == spare > 0 /\ losses <= spare => Survives(code, Good, spare - losses)
 
 (* However late a proposal arrives, no replica names what cannot be read.  *)
-NamedIsDecodable == named # {} /\ losses = 0 => Decodable(Code, IndexesOf(Good))
+NamedIsDecodable == named # {} /\ losses = 0 => Decodable(code, IndexesOf(Good))
 
 NothingNamedIsCollected == \A r \in named : admitted[r] \cap collected = {}
-
-(* Readers take any shards that match their checksums.                     *)
-DecodedIsWritten == wrong = {}
 =============================================================================
