@@ -151,6 +151,15 @@ TraceNext ==
 
 TraceSpec == TraceInit /\ [][TraceNext]_<<vars, tieringVars, granted, trace, cursor, pending>>
 
+(* The promises of the register that do not read its history.  Those of TieringMC all need the *)
+(* origin's state, which a trace lacks.                                                        *)
+WithoutHistory ==
+    INSTANCE RegisterPromises WITH votes <- {}, lineage <- {}, observed <- {}, attemptStart <- {}, start <- {},
+                                   readStart <- {}, responses <- {}, readResponses <- {}, collected <- {}
+
+PromiseKept == WithoutHistory!PromiseKept
+OneHeadABallot == WithoutHistory!OneHeadABallot
+
 (* The successor of a state is a function of trace and cursor.  Hashing only these can hide a *)
 (* second behaviour, never invent one: it may cause a wrong refusal, but no wrong acceptance. *)
 TraceView == <<trace, cursor>>
