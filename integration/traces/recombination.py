@@ -31,6 +31,7 @@ LATER: Final = 1e7  # more than the number of events in a run
 SLOTS: Final = 2**31  # so many that each path has its own
 BIN: Final = Path(sys.executable).parent
 MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec/register/manifest.toml")
+MEMBERSHIP: Final = manifests.read(MANIFEST.path.parents[1] / "membership/manifest.toml")
 OF_A_LOST_DISK: Final = frozenset(("Lose", "FenceDisk", "Gather", "Notify", "Rejoin", "Back"))
 """The kinds of events that occur only in runs in which a node loses a disk, or a row of its database."""
 OF_LEASES: Final = frozenset(("Grant", "Recall"))
@@ -165,7 +166,7 @@ def write(folder: Path, copies: Iterable[tuple[str, Behaviour]], nodes: Sequence
 
 def _about(path: str, kind: str) -> Fields:
     """Return the fields that assign an event of a kind to this path's behaviour, and to no other."""
-    if kind in MANIFEST.kinds and MANIFEST.kinds[kind].everywhere:
+    if kind in MEMBERSHIP.kinds and MEMBERSHIP.kinds[kind].everywhere:
         return {"slots": [slot_of(path, SLOTS)], "total_slots": SLOTS}
     return {"path": path}
 

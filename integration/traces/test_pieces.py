@@ -20,12 +20,12 @@ from checker.trace import checkpoint, piece
 from checker.trace.behaviours import by_key
 from checker.trace.checkpoint import Checkpoint
 from checker.trace.load import Traces, load
-from checker.trace.manifest import Manifest, read
+from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
 from checker.trace.piece import Piece
 from integration.traces.forgeries import CLUSTER, forgeries
 from integration.traces.healing_traces import healing_traces
-from integration.traces.recombination import MANIFEST, behaviours, run_of_simulator, write
+from integration.traces.recombination import MANIFEST, MEMBERSHIP, behaviours, run_of_simulator, write
 from integration.traces.tiering_forgeries import tiering_forgeries
 from integration.traces.tiering_traces import TraceBuilder, tiering_traces
 
@@ -33,7 +33,6 @@ pytestmark = pytest.mark.gate
 
 SCENARIO: Final = str(Path(__file__).parent / "corpus-with-kills.toml")
 SHORT: Final = str(Path(__file__).parent / "short.toml")
-MEMBERSHIP: Final = read(MANIFEST.path.parents[1] / "membership/manifest.toml")
 
 
 @dataclass

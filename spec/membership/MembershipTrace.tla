@@ -8,8 +8,7 @@
 (* An accepted trace is a behaviour of MovingSpec and of TieringSpec: see  *)
 (* `refines` in manifest.toml.                                             *)
 (*                                                                         *)
-(* Nothing orders a Receive before the epoch that follows from it, so the  *)
-(* whole trace is searched for it.                                         *)
+(* What MovingRegister chooses in advance is read from the whole trace.    *)
 (*                                                                         *)
 (* A piece of a run resumes a state of this module, or one of PathTrace if *)
 (* the membership changes for the first time.  A piece with an Enter must  *)
@@ -17,9 +16,7 @@
 (***************************************************************************)
 EXTENDS PathTrace, MovingRegister
 
-VARIABLES
-    founded,       \* the view before any Enter, which is also that of a node that joins in a later piece
-    arrivals,      \* the [node, move] of each Receive in this trace, and in the pieces before it
+VARIABLE
     isReady        \* Regroup was taken for the next event
 
 All(kind) == { e \in { Traces[trace][i] : i \in 1..Len(Traces[trace]) } : Kind(e) = kind }
@@ -40,14 +37,21 @@ FirstView ==
     IN  IF entered = {} THEN AtStart(Node, group.preferred, Side(group.replicas, group.writeQuorum))
         ELSE AtStart(IF Enter_epoch(e) = 1 THEN Enter_founders(e) ELSE {}, Enter_first(e), ViewOf(e).source)
 
-Arrivals == { [node |-> Receive_node(e), move |-> Receive_move(e)] : e \in All(K_Receive) }
+Views == { ViewOf(e) : e \in All(K_Enter) }
+
+(* A piece may lack the last events of a node that has left the cluster since. *)
+Arrivals(views) ==
+    LET HasLeft(n, v) == IsPiece /\ \E later \in views : later.epoch > v.epoch /\ n \notin later.serving
+    IN  { [node |-> Receive_node(e), move |-> Receive_move(e)] : e \in All(K_Receive) }
+            \cup UNION { [node : { n \in Receivers(v) : HasLeft(n, v) }, move : {v.move}] : v \in views }
+
 Forgotten == Most({None} \cup { Collect_was_promised(e) : e \in All(K_Collect) })
 
 -----------------------------------------------------------------------------
 GroupFor(e) ==
     CASE Kind(e) = K_Prepare     -> OfSource(view[Prepare_node(e)])
       [] Kind(e) = K_Read        -> OfSource(view[Read_node(e)])
-      [] Kind(e) = K_Claim       -> Group(Claim_replicas(e), claimant, Claim_write_quorum(e))
+      [] Kind(e) = K_Claim       -> Group(Claim_replicas(e), epochs[0].first, Claim_write_quorum(e))
       [] Kind(e) = K_Propose     -> Exactly(Propose_counted(e))
       [] Kind(e) = K_Acknowledge -> Exactly(Acknowledge_counted(e))
       [] Kind(e) = K_Collect     -> Exactly(Collect_counted(e))
@@ -92,33 +96,9 @@ PathStep(e) ==
     /\ IF Kind(e) \in ActionKinds /\ ~SaysNothingNew(e) THEN InItsEpoch(e) ELSE UNCHANGED movingVars
 
 -----------------------------------------------------------------------------
-(* In an action, TLC makes a successor for each witness of an \E, and under an \A for each *)
-(* combination of witnesses.  It evaluates a comparison just once.                         *)
-Once(guard) == guard = TRUE
-
-(* If the number of replicas changes, a quorum of those that stay may lack a write. *)
-Receivers(v) ==
-    IF Cardinality(v.source.replicas) = Cardinality(v.target.replicas) THEN Gaining(v)
-    ELSE v.target.replicas
-
-(* A piece may lack the last events of a node that has left the cluster since. *)
-HaveReceived(v) ==
-    \A n \in Receivers(v) :
-        \/ \E arrival \in arrivals : arrival.node = n /\ arrival.move >= v.move
-        \/ IsPiece /\ \E e \in All(K_Enter) : Enter_epoch(e) > v.epoch /\ n \notin Enter_serving(e)
-
-Finishes(v, next) == next.epoch > v.epoch /\ next.source.replicas = v.target.replicas
-
 ReplayEnter(e) ==
-    /\ Finishes(view[Enter_node(e)], ViewOf(e)) => Once(HaveReceived(view[Enter_node(e)]))
     /\ Enter(Enter_node(e), ViewOf(e))
     /\ UNCHANGED tieringVars
-
-(* The promise of a report in an earlier piece is not compared. *)
-HasPromiseOf(r, e) ==
-    LET reports == { each \in All(K_Report) : Report_node(each) = r /\ Report_read(each) = Copy_read(e) }
-    IN  IF reports = {} THEN IsResumed(trace)
-        ELSE \E report \in reports : Report_was_promised(report) <= Copy_promised(e)
 
 ReplayCopy(e) ==
     LET n == Copy_node(e)
@@ -134,7 +114,6 @@ ReplayCopy(e) ==
     /\ Copy_versions(e) = Held(proposed[b].head)
     /\ Copy_write_id(e) = LastWrite(proposed[b].head)
     /\ MayChange(n)
-    /\ \A r \in Copy_counted(e) : Once(HasPromiseOf(r, e))
     /\ Copy(n, Copy_move(e), Copy_read(e), Copy_counted(e), b, Copy_promised(e))
     /\ UNCHANGED tieringVars
 
@@ -142,11 +121,9 @@ ReplayReceive(e) ==
     /\ Receive(Receive_node(e), Receive_move(e))
     /\ UNCHANGED tieringVars
 
-(* The node may have lost the slot before the first piece. *)
-IsLeftOver(n) == IsPiece /\ view[n].epoch = 0 /\ n \notin NodesOf(view[n])
-
+(* A node may drop a corrupt row once more, just as the slot begins to move back. *)
 ReplayDrop(e) ==
-    /\ Drop(Drop_node(e))
+    /\ IF promised[Drop_node(e)] = None THEN UNCHANGED movingVars ELSE Drop(Drop_node(e))
     /\ LoseRecord(Drop_node(e))
 
 ReplayGatherInEpoch(e) ==
@@ -158,37 +135,39 @@ OwnStep(e) ==
        \/ Kind(e) = K_Receive /\ ReplayReceive(e)
        \/ Kind(e) = K_Copy /\ ReplayCopy(e)
        \/ Kind(e) = K_Drop /\ ReplayDrop(e)
-       \/ Kind(e) = K_Drop /\ IsLeftOver(Drop_node(e)) /\ UNCHANGED <<movingVars, tieringVars>>
        \/ Kind(e) = K_Gather /\ ReplayGatherInEpoch(e)
     /\ cursor' = cursor + 1
     /\ UNCHANGED <<granted, trace, pending>>
 
 -----------------------------------------------------------------------------
 BeginEpochs ==
-    /\ founded = FirstView
-    /\ arrivals = Arrivals
-    /\ MovingInitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace), founded, Forgotten)
+    MovingInitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace),
+                  FirstView, Views, Arrivals(Views), Forgotten)
 
 (* What a state of PathTrace lacks.  A move must hand over an object that a write quorum holds. *)
 BeforeAnyEpoch(first) ==
     LET Holding(b) == { n \in Node : accepted[n] = b /\ head[n].versions # <<>> }
         held == Most({None} \cup { b \in DOMAIN proposed : Cardinality(Holding(b)) >= group.writeQuorum })
-    IN  [founded |-> first, arrivals |-> {}, forgotten |-> None, required |-> 0 :> held, answered |-> 0 :> held,
-         view |-> <<>>, began |-> <<>>, gathered |-> <<>>, copied |-> <<>>,
-         moves |-> <<>>, stable |-> {first.source.replicas}, out |-> {}, received |-> {}]
+        Reported(r, q) ==
+            { [node |-> r, epoch |-> 0, promised |-> None, accepted |-> each.accepted] : each \in reads[q][r] }
+    IN  [epochs |-> 0 :> first, arrivals |-> {}, forgotten |-> None, required |-> 0 :> held, answered |-> 0 :> held,
+         view |-> <<>>, began |-> <<>>, gathered |-> <<>>, past |-> <<>>, repliedIn |-> <<>>, received |-> {},
+         reportedIn |-> [q \in DOMAIN reads |-> UNION { Reported(r, q) : r \in DOMAIN reads[q] }]]
 
+(* A node that has joined since begins with the view before any Enter. *)
 ResumeEpochs(s) ==
-    /\ founded = s.founded /\ claimant = s.founded.first
-    /\ moves = s.moves /\ stable = s.stable /\ out = s.out /\ received = s.received
+    /\ reportedIn = s.reportedIn /\ received = s.received
     /\ required = s.required /\ answered = s.answered
-    /\ arrivals = s.arrivals \cup Arrivals
+    /\ epochs = s.epochs @@ ByEpoch(Views)
+    /\ arrivals = s.arrivals \cup Arrivals({ epochs[e] : e \in DOMAIN epochs })
     /\ forgotten = Max(s.forgotten, Forgotten)
-    /\ view = ForAllNodes(s.view, founded)
-    /\ began = ForAllNodes(s.began, founded)
-    /\ gathered = ForAllNodes(s.gathered, founded)
-    /\ copied = ForAllNodes(s.copied, 0)
+    /\ view = ForAllNodes(s.view, epochs[0])
+    /\ began = ForAllNodes(s.began, epochs[0])
+    /\ gathered = ForAllNodes(s.gathered, epochs[0])
+    /\ past = ForAllNodes(s.past, NoPast)
+    /\ repliedIn = [c \in Node |-> ForAllNodes(ForAllNodes(s.repliedIn, <<>>)[c], 0)]
 
-EarlierEpochs == IF "founded" \in DOMAIN Resumed(trace) THEN Resumed(trace) ELSE BeforeAnyEpoch(FirstView)
+EarlierEpochs == IF "epochs" \in DOMAIN Resumed(trace) THEN Resumed(trace) ELSE BeforeAnyEpoch(FirstView)
 
 MembershipInit ==
     /\ TraceInit
@@ -197,13 +176,12 @@ MembershipInit ==
 
 MembershipNext ==
     /\ cursor <= Len(Traces[trace])
-    /\ UNCHANGED <<founded, arrivals>>
     /\ isReady' = (~isReady /\ NeedsRegroup(Event))
     /\ IF isReady' THEN Regroup(GroupFor(Event)) /\ UNCHANGED <<tieringVars, granted, trace, cursor, pending>>
        ELSE IF Kind(Event) \in {K_Enter, K_Receive, K_Copy, K_Drop, K_Gather} THEN OwnStep(Event)
        ELSE PathStep(Event)
 
-allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, founded, arrivals, isReady>>
+allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, isReady>>
 MembershipSpec == MembershipInit /\ [][MembershipNext]_allVars
 
 MembershipView == <<trace, cursor, isReady>>

@@ -11,12 +11,16 @@
 (* each action here requires the value that its epoch implies.             *)
 (*                                                                         *)
 (* A durable event is written when it is on disk, which may be an epoch    *)
-(* after it was decided.  So a trace does not show in which epoch a        *)
-(* replica answered, and replicas answer any request here.  IsHandedOver   *)
-(* states the effect that the fence of Membership must have instead.       *)
+(* after it was decided.  So replicas answer any request here, but an      *)
+(* answer counts only with the quorums of the epoch in which it was given. *)
 (*                                                                         *)
-(* MovingMC checks the promises, and lists what they assume beyond these   *)
-(* guards.                                                                 *)
+(* The messages of a move have no events, so a trace does not order a      *)
+(* Receive and the steps of other nodes.  Guards that relate them hold in  *)
+(* either order: IsHandedOver is checked by both sides, and some facts are *)
+(* chosen in advance.  For the same reason, no guard requires that the     *)
+(* source is fenced before a Receive.                                      *)
+(*                                                                         *)
+(* MovingAnyMC checks the promises.                                        *)
 (***************************************************************************)
 EXTENDS TracedRegister, Joint
 
@@ -24,37 +28,45 @@ VARIABLES
     view,          \* [Node -> view]: the epoch that the node is in
     began,         \* [Node -> view]: that of its last attempt
     gathered,      \* [Node -> view]: that of its last Gather
-    moves,         \* the epoch in which a move began -> a view of that move
-    stable,        \* the replica sets of the epochs without a move
-    out,           \* the nodes that have lost the slot, and not received it since
-    copied,        \* [Node -> epoch]: the last move in which the node took a Copy
+    past,          \* [Node -> the latest epochs of some of its steps]: see NoPast
+    repliedIn,     \* [Node -> [Node -> epoch]]: in which reply[c][r] was given
+    reportedIn,    \* read id -> a set of [node, epoch, promised, accepted], one for each report
     received,      \* a set of [move, promised, accepted]: the ballots of a receiver at its Receive
     required,      \* epoch -> the highest ballot that was proposed or acknowledged in it
     answered,      \* epoch -> the highest ballot that was acknowledged or read in it
-    claimant,      \* the preferred replica before the first epoch; never changes
-    forgotten      \* no replica collects the path with a higher promise; None if none ever collects
-                   \* it.  This is chosen in advance, as nothing orders a Collect before a Receive.
+    epochs,        \* chosen in advance: epoch -> view, as the cluster decides them
+    arrivals,      \* chosen in advance: the [node, move] of each Receive
+    forgotten      \* chosen in advance: no replica collects the path with a higher promise
 
-viewVars == <<view, moves, stable>>
-moveVars == <<out, copied, received>>
-fixedVars == <<claimant, forgotten>>
-epochVars == <<viewVars, moveVars, fixedVars, began, gathered, required, answered>>
+answerVars == <<past, repliedIn, reportedIn>>
+countVars == <<required, answered>>
+fixedVars == <<epochs, arrivals, forgotten>>
+epochVars == <<view, began, gathered, answerVars, received, countVars, fixedVars>>
 movingVars == <<vars, epochVars>>
 
-MovingInitFor(replicas, preferred, writeQuorum, first, b) ==
+(* `copied` and `arrived` name a move by the epoch in which it began. *)
+NoPast == [entered |-> 0, voted |-> 0, dropped |-> 0, copied |-> 0, arrived |-> 0]
+
+ByEpoch(views) == [epoch \in { v.epoch : v \in views } |-> CHOOSE v \in views : v.epoch = epoch]
+
+MovingInitFor(replicas, preferred, writeQuorum, first, later, receives, b) ==
     /\ InitFor(replicas, preferred, writeQuorum)
-    /\ view = [n \in Node |-> first]
+    /\ epochs = (0 :> first) @@ ByEpoch(later)
+    /\ arrivals = receives
+    /\ forgotten = b
+    /\ view = [n \in Node |-> epochs[0]]
     /\ began = view
     /\ gathered = view
-    /\ moves = <<>>
-    /\ stable = {first.source.replicas}
-    /\ out = {}
-    /\ copied = [n \in Node |-> 0]
+    /\ past = [n \in Node |-> NoPast]
+    /\ repliedIn = [c \in Node |-> [r \in Node |-> 0]]
+    /\ reportedIn = <<>>
     /\ received = {}
     /\ required = <<>>
     /\ answered = <<>>
-    /\ claimant = first.first
-    /\ forgotten = b
+
+(* In an action, TLC makes a successor for each witness of an \E, and under an \A for each *)
+(* combination of witnesses.  It evaluates a comparison just once.                         *)
+Once(guard) == guard = TRUE
 
 -----------------------------------------------------------------------------
 Group(replicas, preferred, size) ==
@@ -79,6 +91,35 @@ Regroup(g) ==
     /\ UNCHANGED <<promised, accepted, head, used, proposed, reply, reads, epochVars>>
 
 -----------------------------------------------------------------------------
+(* The epoch of an answer. *)
+
+(* A restart may take a node back to an earlier epoch, but not to one before its last Drop. *)
+AnswersIn(r) == Max(view[r].epoch, past[r].dropped)
+
+(* Epochs are compared by their quorums, because no event shows a restart in epoch 0. *)
+IsLike(epoch, v) == epochs[epoch].source = v.source /\ epochs[epoch].target = v.target
+
+NotesVote(r) == past' = [past EXCEPT ![r].voted = Max(@, view[r].epoch)]
+
+Votes(r, c) ==
+    /\ repliedIn' = IF reply'[c][r] = reply[c][r] THEN repliedIn
+                    ELSE [repliedIn EXCEPT ![c][r] = AnswersIn(r)]
+    /\ NotesVote(r)
+    /\ UNCHANGED <<view, gathered, reportedIn, received, countVars, fixedVars>>
+
+ReportedTo(q) == IF q \in DOMAIN reportedIn THEN reportedIn[q] ELSE {}
+
+(* In an earlier epoch, a replica may not have the slot yet.  In a later one, it may have lost *)
+(* it.                                                                                         *)
+HaveReplied(counted, c, v) == \A r \in counted : IsLike(repliedIn[c][r], v)
+
+ReportersIn(v, q, b) ==
+    { report.node : report \in { each \in ReportedTo(q) : each.accepted = b /\ IsLike(each.epoch, v) } }
+
+(* The node has voted in a later epoch than the move v, where the source had no say. *)
+HasVotedAfter(n, v) == past[n].voted > v.epoch /\ epochs[past[n].voted].source # v.source
+
+-----------------------------------------------------------------------------
 (* The coordinator's steps. *)
 
 Raised(highest, epoch, b) ==
@@ -96,9 +137,7 @@ IsHandedOver(receipts, proposals, responses) ==
         /\ IsCovered(proposals, receipt.move, receipt.promised)
         /\ IsCovered(responses, receipt.move, receipt.accepted)
 
-Begins(c) ==
-    /\ began' = [began EXCEPT ![c] = view[c]]
-    /\ UNCHANGED <<viewVars, moveVars, fixedVars, gathered, required, answered>>
+Begins(c) == began' = [began EXCEPT ![c] = view[c]]
 
 (* A quorum of the coordinator's epoch supports a proposal or a response.  Either may be None. *)
 Counts(c, counted, Size(_), proposal, response) ==
@@ -106,36 +145,56 @@ Counts(c, counted, Size(_), proposal, response) ==
     /\ IsHandedOver(received, view[c].epoch :> proposal, view[c].epoch :> response)
     /\ required' = Raised(required, view[c].epoch, proposal)
     /\ answered' = Raised(answered, view[c].epoch, response)
-    /\ UNCHANGED <<viewVars, moveVars, fixedVars, began, gathered>>
+    /\ UNCHANGED <<view, began, gathered, answerVars, received, fixedVars>>
 
-MovingPrepare(c, b) == Prepare(c, b) /\ Begins(c)
+MovingPrepare(c, b) ==
+    /\ Prepare(c, b)
+    /\ Begins(c)
+    /\ UNCHANGED <<view, gathered, answerVars, received, countVars, fixedVars>>
 
-MovingClaim(c, b, next, change) == c = claimant /\ Claim(c, b, next, change) /\ Begins(c)
+(* After a Drop, the claimant's own row no longer shows that it has claimed. *)
+MovingClaim(c, b, next, change) ==
+    /\ c = epochs[0].first
+    /\ b \notin DOMAIN proposed
+    /\ Claim(c, b, next, change)
+    /\ Begins(c)
+    /\ Votes(c, c)
 
 MovingPropose(c, b, next, counted, change) ==
     /\ group = Exactly(counted)
     /\ began[c].epoch = view[c].epoch
+    /\ HaveReplied(counted, c, view[c])
     /\ Counts(c, counted, ReadSize, b, None)
     /\ Propose(c, b, next, counted, change)
 
 MovingAcknowledge(c, b, counted) ==
     /\ group = Exactly(counted)
     /\ began[c].epoch = view[c].epoch
+    /\ HaveReplied(counted, c, view[c])
     /\ Counts(c, counted, WriteSize, b, b)
     /\ Acknowledge(c, b, counted)
 
 MovingRead(c, q, counted, b) ==
     /\ group = OfSource(view[c])
+    /\ counted \subseteq ReportersIn(view[c], q, b)
     /\ Counts(c, counted, BothSize, None, b)
     /\ Read(q, counted, b)
 
 -----------------------------------------------------------------------------
-(* The steps that do not depend on an epoch. *)
+(* The replica's steps. *)
 
-MovingPromise(r, b) == Promise(r, b) /\ UNCHANGED epochVars
-MovingAccept(r, b) == Accept(r, b) /\ UNCHANGED epochVars
+MovingPromise(r, b) == Promise(r, b) /\ Votes(r, Owner(b)) /\ UNCHANGED began
+MovingAccept(r, b) == Accept(r, b) /\ Votes(r, Owner(b)) /\ UNCHANGED began
+
+MovingReport(r, q) ==
+    LET report == [node |-> r, epoch |-> AnswersIn(r), promised |-> promised[r], accepted |-> accepted[r]]
+    IN
+    /\ Report(r, q)
+    /\ reportedIn' = (q :> ReportedTo(q) \cup {report}) @@ reportedIn
+    /\ NotesVote(r)
+    /\ UNCHANGED <<view, began, gathered, repliedIn, received, countVars, fixedVars>>
+
 MovingAdopt(r, b) == Adopt(r, b) /\ UNCHANGED epochVars
-MovingReport(r, q) == Report(r, q) /\ UNCHANGED epochVars
 MovingRestart(n) == Restart(n) /\ UNCHANGED epochVars
 MovingFloor(r, b, generation) == Floor(r, b, generation) /\ UNCHANGED epochVars
 MovingFenceDisk(c, n) == FenceDisk(c, n) /\ UNCHANGED epochVars
@@ -147,50 +206,85 @@ MovingLose(n) == n \in group.replicas /\ Lose(n) /\ UNCHANGED epochVars
 (* Healing.  A step is checked by the epoch in which its work began. *)
 
 MovingCollect(r, q, b, counted) ==
-    /\ counted \in stable
+    /\ counted \in { epochs[e].source.replicas : e \in { each \in DOMAIN epochs : epochs[each].move = 0 } }
     /\ promised[r] <= forgotten
     /\ Collect(r, q, b, counted)
     /\ UNCHANGED epochVars
 
 (* A receiver that is the whole target recovers from the source, which has been part of every *)
-(* quorum.  That it made sure that the move had not finished is not checked here.             *)
+(* quorum unless the move has finished.                                                       *)
 HasEnough(n, v, counted) ==
-    LET isSole == v.target.replicas = {n} /\ n \notin v.source.replicas
+    LET isSole == v.target.replicas = {n} /\ n \notin v.source.replicas /\ ~HasVotedAfter(n, v)
         asked == IF isSole THEN [v EXCEPT !.target = v.source] ELSE v
     IN  IsQuorum(asked, counted \cap NodesOf(asked), OthersSize)
+
+(* The receiver shows the ballots that it has after this step. *)
+GivesReceipt(n, move) ==
+    LET receipt == [move |-> move, promised |-> promised'[n], accepted |-> accepted'[n]]
+    IN  IsHandedOver({receipt}, required, answered) /\ received' = received \cup {receipt}
+
+(* A receiver that has lost its disk may have had no ballots to show at its Receive. *)
+Recovers(n, v) ==
+    /\ IF disk[n].behind /\ v.move # 0 /\ past[n].arrived = v.move
+       THEN GivesReceipt(n, v.move) ELSE UNCHANGED received
+    /\ UNCHANGED <<view, began, gathered, answerVars, countVars, fixedVars>>
 
 MovingRejoin(n, b, counted) ==
     /\ group = Recovering(n, began[n], counted)
     /\ HasEnough(n, began[n], counted)
+    /\ HaveReplied(counted, n, began[n])
     /\ Rejoin(n, b, counted)
-    /\ UNCHANGED epochVars
+    /\ Recovers(n, began[n])
 
 MovingGather(n, q) ==
     /\ Gather(n, q)
     /\ gathered' = [gathered EXCEPT ![n] = view[n]]
-    /\ UNCHANGED <<viewVars, moveVars, fixedVars, began, required, answered>>
+    /\ UNCHANGED <<view, began, answerVars, received, countVars, fixedVars>>
 
-(* Even a node without the slot gathers first.  Otherwise, `gathered` would be an older epoch. *)
+(* A node without the slot has nothing to recover, unless it has had the slot in a later epoch. *)
 MovingBack(n, q, counted) ==
-    /\ q \in DOMAIN reads
     /\ group = Recovering(n, gathered[n], counted)
-    /\ n \in group.replicas => HasEnough(n, gathered[n], counted)
+    /\ IF n \in group.replicas
+       THEN HasEnough(n, gathered[n], counted \cap ReportersIn(gathered[n], q, None))
+       ELSE q \in DOMAIN reads /\ Max(past[n].voted, past[n].arrived) <= gathered[n].epoch
     /\ Back(n, q, counted)
-    /\ UNCHANGED epochVars
+    /\ Recovers(n, gathered[n])
 
 -----------------------------------------------------------------------------
 (* A move. *)
 
-(* A slot gets other replicas only by a move.  A node may skip epochs, but its driver does not. *)
-Follows(v, next) == next.epoch = v.epoch + 1 => next.source \in {v.source, v.target}
+Before(epoch) == epochs[Most({ e \in DOMAIN epochs : e < epoch })]
 
+(* A slot gets other replicas only by a move, which keeps its sides until it ends. *)
+Follows(v, next) ==
+    /\ next.source \in {v.source, v.target}
+    /\ IF next.move = 0 THEN ~IsMoving(next)
+       ELSE IF next.move = v.move THEN IsLike(v.epoch, next)
+       ELSE next.move \in (v.epoch + 1)..next.epoch
+
+(* If the sizes change, a quorum of the replicas that stay may lack a write. *)
+Receivers(v) ==
+    LET Sizes(side) == <<Cardinality(side.replicas), side.writeQuorum>>
+    IN  IF Sizes(v.source) = Sizes(v.target) THEN Gaining(v) ELSE v.target.replicas
+
+(* A move finishes only after its copies.  The node n must have made its own by now, so the *)
+(* target counts no answer of a receiver that lacks the slot.                               *)
+HaveReceived(n, v) ==
+    /\ \A r \in Receivers(v) : [node |-> r, move |-> v.move] \in arrivals
+    /\ n \in Receivers(v) => past[n].arrived >= v.move
+
+(* All nodes take their views from one sequence.  A node may skip epochs, or restart in an *)
+(* earlier one.                                                                            *)
 Enter(n, v) ==
-    /\ Follows(view[n], v)
+    LET passed == { e \in DOMAIN epochs : past[n].entered < e /\ e <= v.epoch }
+    IN
+    /\ v.epoch \in DOMAIN epochs
+    /\ v = epochs[v.epoch]
+    /\ \A e \in passed : Follows(Before(e), epochs[e])
+    /\ \A e \in passed : epochs[e].source # Before(e).source => HaveReceived(n, Before(e))
     /\ view' = [view EXCEPT ![n] = v]
-    /\ moves' = IF v.move = 0 THEN moves ELSE moves @@ (v.move :> v)
-    /\ stable' = IF v.move = 0 THEN stable \cup {v.source.replicas} ELSE stable
-    /\ out' = IF v.move = 0 THEN (out \ {n}) \cup ({n} \ v.source.replicas) ELSE out
-    /\ UNCHANGED <<vars, fixedVars, began, gathered, copied, received, required, answered>>
+    /\ past' = [past EXCEPT ![n].entered = Max(@, v.epoch)]
+    /\ UNCHANGED <<vars, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
 
 SetRow(n, promise, b) ==
     /\ promised' = [promised EXCEPT ![n] = promise]
@@ -198,58 +292,76 @@ SetRow(n, promise, b) ==
     /\ head' = [head EXCEPT ![n] = HeadAt(b)]
     /\ UNCHANGED <<group, used, proposed, reply, reads, disk>>
 
-(* Copy of Membership: a quorum of the source has reported b to the read q.  A trace does not   *)
-(* show whether a promise is in a row or in a floor, so of the guard on the receiver's own row, *)
-(* this checks only what it has accepted.                                                       *)
+(* Copy of Membership: a quorum of the source has reported b to the read q during the move, and *)
+(* the receiver takes over their promises.  Its own promise may be a mere floor, which does not *)
+(* bind it, unless it has voted since the move finished.                                        *)
 Copy(n, move, q, counted, b, promise) ==
+    LET views == { epochs[e] : e \in { each \in DOMAIN epochs : epochs[each].move = move } }
+        v == CHOOSE each \in views : TRUE
+    IN
     /\ MayVote(n)
-    /\ move \in DOMAIN moves
-    /\ n \in moves[move].target.replicas
-    /\ counted \subseteq moves[move].source.replicas
-    /\ Cardinality(counted) >= BothSize(moves[move].source)
-    /\ \A r \in counted : view[r].epoch >= move
+    /\ move # 0 /\ views # {}
+    /\ past[n].entered >= move
     /\ b \in DOMAIN proposed
-    /\ \A r \in counted : b \in { report.accepted : report \in ReportsBy(r, q) }
+    /\ n \in v.target.replicas
+    /\ counted \subseteq v.source.replicas \cap ReportersIn(v, q, b)
+    /\ Cardinality(counted) >= BothSize(v.source)
+    /\ \A r \in counted : Once(\E report \in ReportedTo(q) : report.node = r /\ report.promised <= promise)
     /\ accepted[n] <= b
+    /\ HasVotedAfter(n, v) /\ accepted[n] # b => promised[n] <= b
     /\ promise >= Max(b, promised[n])
     /\ IsCovered(required, move, promise)
     /\ SetRow(n, promise, b)
-    /\ copied' = [copied EXCEPT ![n] = move]
-    /\ UNCHANGED <<viewVars, fixedVars, began, gathered, out, received, required, answered>>
-
-(* A receiver that has lost its disk has no ballots to show.  It recovers before it votes. *)
-Receipts(n, move) ==
-    IF disk[n].behind THEN {} ELSE {[move |-> move, promised |-> promised[n], accepted |-> accepted[n]]}
+    /\ past' = [past EXCEPT ![n].copied = move]
+    /\ UNCHANGED <<view, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
 
 (* The receiver has copied the head, or holds one above all proposals of earlier epochs. *)
 Receive(n, move) ==
-    /\ copied[n] # move => IsCovered(required, move, accepted[n])
-    /\ IsHandedOver(Receipts(n, move), required, answered)
-    /\ received' = received \cup Receipts(n, move)
-    /\ out' = out \ {n}
-    /\ UNCHANGED <<vars, viewVars, fixedVars, began, gathered, copied, required, answered>>
+    /\ [node |-> n, move |-> move] \in arrivals
+    /\ move = view[n].move
+    /\ past[n].copied # move => IsCovered(required, move, accepted[n])
+    /\ UNCHANGED <<vars, view, began, gathered, repliedIn, reportedIn, countVars, fixedVars>>
+    /\ IF disk[n].behind THEN UNCHANGED received ELSE GivesReceipt(n, move)
+    /\ past' = [past EXCEPT ![n].arrived = Max(@, move)]
 
+(* The latest epoch that the node has ever been in does not give it the slot. *)
 Drop(n) ==
-    /\ n \in out
+    /\ n \notin NodesOf(epochs[past[n].entered])
     /\ SetRow(n, None, None)
-    /\ UNCHANGED epochVars
+    /\ past' = [past EXCEPT ![n].dropped = past[n].entered]
+    /\ UNCHANGED <<view, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
 
 -----------------------------------------------------------------------------
+(* Every argument ranges over its whole type.  Models replace these sets by small ones. *)
+AnySide == [replicas : SUBSET Node, writeQuorum : Nat]
+AnyGroup == [replicas : SUBSET Node, preferred : Node, writeQuorum : Nat]
+AnyMove == Nat
+AnyView == [epoch : Nat, move : Nat, serving : SUBSET Node, first : Node, source : AnySide, target : AnySide]
+
 MovingInit ==
-    \E replicas, preferred, writeQuorum, first, b : MovingInitFor(replicas, preferred, writeQuorum, first, b)
+    \E g \in AnyGroup, first \in AnyView, later \in SUBSET AnyView :
+        \E receives \in SUBSET [node : Node, move : AnyMove], b \in Ballot \cup {None} :
+            MovingInitFor(g.replicas, g.preferred, g.writeQuorum, first, later, receives, b)
 
 MovingNext ==
-    \/ \E g : Regroup(g)
-    \/ \E n, b : MovingPrepare(n, b) \/ MovingPromise(n, b) \/ MovingAccept(n, b) \/ MovingAdopt(n, b)
-    \/ \E c, b, next, change : MovingClaim(c, b, next, change)
-    \/ \E c, b, next, counted, change : MovingPropose(c, b, next, counted, change)
-    \/ \E n, b, counted : MovingAcknowledge(n, b, counted) \/ MovingRejoin(n, b, counted)
-    \/ \E n, q, counted : MovingReport(n, q) \/ MovingGather(n, q) \/ MovingBack(n, q, counted)
-    \/ \E n, q, counted, b : MovingRead(n, q, counted, b) \/ MovingCollect(n, q, b, counted)
-    \/ \E r, b, generation : MovingFloor(r, b, generation)
-    \/ \E n, c : MovingRestart(n) \/ MovingLose(n) \/ MovingFenceDisk(c, n)
-    \/ \E n, v, move : Enter(n, v) \/ Receive(n, move) \/ Drop(n)
-    \/ \E n, move, q, counted, b, promise : Copy(n, move, q, counted, b, promise)
+    \/ \E g \in AnyGroup : Regroup(g)
+    \/ \E n \in Node :
+        \/ MovingRestart(n) \/ MovingLose(n) \/ Drop(n)
+        \/ \E c \in Node : MovingFenceDisk(c, n)
+        \/ \E v \in AnyView : Enter(n, v)
+        \/ \E move \in AnyMove : Receive(n, move)
+        \/ \E q \in ReadId : MovingReport(n, q) \/ MovingGather(n, q)
+        \/ \E b \in Ballot :
+            \/ MovingPrepare(n, b) \/ MovingPromise(n, b) \/ MovingAccept(n, b) \/ MovingAdopt(n, b)
+            \/ \E generation \in SlotFloor : MovingFloor(n, b, generation)
+            \/ \E counted \in SUBSET Node : MovingAcknowledge(n, b, counted) \/ MovingRejoin(n, b, counted)
+            \/ \E next \in Ballot \cup {None}, change \in TracedChange :
+                \/ MovingClaim(n, b, next, change)
+                \/ \E counted \in SUBSET Node : MovingPropose(n, b, next, counted, change)
+        \/ \E q \in ReadId, counted \in SUBSET Node :
+            \/ MovingBack(n, q, counted)
+            \/ \E b \in Ballot \cup {None} : MovingRead(n, q, counted, b) \/ MovingCollect(n, q, b, counted)
+            \/ \E move \in AnyMove, b, promise \in Ballot : Copy(n, move, q, counted, b, promise)
 
 MovingSpec == MovingInit /\ [][MovingNext]_movingVars
 =============================================================================

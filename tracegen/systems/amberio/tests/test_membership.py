@@ -54,7 +54,7 @@ def test_tlc_checks_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
 
 @pytest.mark.deep
 def test_tlc_replays_many_epochs_with_forgotten_deletions(tmp_path: Path) -> None:
-    """Without `Once` of MembershipTrace, the time for this is exponential in the number of epochs."""
+    """The time for this is exponential in the number of epochs if a guard of `Enter` has several witnesses."""
     outcome = run_case(Case(1, scenario="members-rolling"), tmp_path)
     verdict = outcome.verdict
     assert verdict.status == "accepted", (verdict.reasons, verdict.anomalies)

@@ -1,0 +1,68 @@
+"""Hand-written traces of a slot that moves from n3 to n4. TLC refuses those in which a node neglects a duty."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+
+from checker.trace.behaviours import behaviours_of, read_traces
+from integration.traces.recombination import MEMBERSHIP, TraceEntry, write
+from integration.traces.test_pieces import Checked, replayed
+from integration.traces.tiering_traces import NODES, A, Node, TraceBuilder
+
+EVERY_NODE: Final = (*NODES, "n4")
+TARGET: Final = ("n1", "n2", "n4")
+ANNOUNCED, MOVING, FINISHED = 1, 2, 3
+
+
+class MoveBuilder(TraceBuilder):
+    """A builder of a trace that begins with all four nodes in the epoch before the move."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        self.nodes["n4"] = Node()
+        for node in EVERY_NODE:
+            self.enter(node, ANNOUNCED)
+
+    def enter(self, node: str, epoch: int, **instead: Any) -> TraceEntry:
+        view = {
+            "move": MOVING if epoch == MOVING else 0,
+            "source": TARGET if epoch > MOVING else NODES,
+            "target": NODES if epoch < MOVING else TARGET,
+            "source_quorum": 2,
+            "target_quorum": 2,
+        }
+        return self.add(node, "Enter", epoch=epoch, founders=NODES, serving=EVERY_NODE, first="n1", **view | instead)
+
+
+def refused_events(folder: Path, builders: Sequence[MoveBuilder]) -> dict[str, str]:
+    """Replay the traces as one run, and return the id of the refused event of each path that has one."""
+    traces = read_traces(write(folder, [(each.path, each.behaviour()) for each in builders], EVERY_NODE), MEMBERSHIP)
+    checked = Checked({})
+    replayed(traces, behaviours_of(traces, MEMBERSHIP), checked, MEMBERSHIP)
+    return checked.refused
+
+
+@pytest.mark.gate
+def test_a_move_finishes_only_after_its_copies_and_answers_count_only_in_their_epoch(tmp_path: Path) -> None:
+    builders = [MoveBuilder(path) for path in ("valid", "early", "skipping", "reader", "writer", "dissenting")]
+    valid, early, skipping, reader, writer, dissenting = builders
+    for trace in builders:
+        trace.read("n1")
+        trace.enter("n2", MOVING)
+        trace.enter("n4", MOVING)
+    wrong = {
+        early.path: early.enter("n4", FINISHED),
+        skipping.path: skipping.enter("n3", FINISHED),
+        reader.path: reader.read("n1"),
+        writer.path: writer.write(A),
+    }
+    for trace in (valid, early):
+        trace.enter("n1", MOVING)
+        trace.add("n4", "Receive", move=MOVING)
+    valid.enter("n4", FINISHED)
+    dissenting.enter("n3", MOVING, target_quorum=1)
+    refused = refused_events(tmp_path, builders)
+    assert refused.pop(dissenting.path, None), "either of two views of one epoch is refused"
+    assert refused == {path: entry.id for path, entry in wrong.items()}
