@@ -57,6 +57,7 @@ Tour ==
     \/ toured = 15 /\ MovingCollect(1, 1, 1, {1})
     \/ toured = 16 /\ MovingReport(1, 2)
     \/ toured = 17 /\ Regroup(Exactly(Node))
+    \/ toured = 18 /\ Enter(1, ViewIn(Move + 1))
 
 StepsNext ==
     /\ \/ Tour /\ toured' = toured + 1
