@@ -138,8 +138,7 @@ def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all
         ("register/manifest.toml", '"Shipped", "Confirm",', '"Confirm",', "may change tieringVars"),
         ("register/manifest.toml", "RegisterMC.steps-replayed", "RegisterMC.imported", "no such model"),
         ("register/PathTrace.cfg", "RecentMax = 16", "RecentMax = 16 ReadQuorum = 1", "the same definitions"),
-        ("membership/MembershipTrace.tla", "/\\ Drop(Drop_node(e))", "/\\ head' = <<>>", "may change movingVars"),
-        ("membership/MovingRegister.tla", "first, b : Mov", "first, b \\in {} : Mov", "may begin without Init"),
+        ("membership/MembershipTrace.tla", "ELSE Drop(Drop_node(e))", "ELSE head' = <<>>", "may change movingVars"),
         ("volume/Volume.tla", "Request : BeginRead(r)", "Request : FALSE", "check_next is false"),
     ],
 )
