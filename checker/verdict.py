@@ -24,6 +24,7 @@ ACCEPTED: Final = 0
 REFUSED: Final = 1
 UNCHECKED: Final = 2
 EXIT_CODES: Final[dict[Status, int]] = {"accepted": ACCEPTED, "refused": REFUSED, "unchecked": UNCHECKED}
+_SEVERITY: Final[dict[Status, int]] = {"accepted": 0, "unchecked": 1, "refused": 2}
 
 TRACE: Final = "trace"
 """The name of the check that the nodes' traces are behaviours of the spec."""
@@ -273,7 +274,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         about: Facts about the run for reports, by label.
         scope: The release of TLC, and the parts of each spec that were and were not checked.
         stages: The duration of each stage of the verification in seconds, by the stage's name.
-        wider_status: The status in the run's own verdict.json, if that has checks which this verdict has not repeated.
+        recorded_status: The status in the run's own verdict.json, if this verdict may not replace that one.
         schema: The version of this format.
     """
 
@@ -286,7 +287,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     replay: ReplayDetails = msgspec.field(default_factory=ReplayDetails)
     scope: Scope = msgspec.field(default_factory=Scope)
     stages: dict[str, float] = {}
-    wider_status: Status | None = None
+    recorded_status: Status | None = None
     schema: int = SCHEMA
     details: list[str] = []
     """The `notes` that were given as a `Detail`. Every other note is a limit of the verdict."""
@@ -317,14 +318,21 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         reasons = list(self.scope.unmet(actions)) if self.check(TRACE).status == "accepted" else []
         return self.extended(run_check((), reasons)) if reasons else self
 
-    def repeats(self, earlier: "Verdict") -> bool:
-        """Return whether this verdict has each check, model, spec and formula of an earlier one."""
+    def may_replace(self, earlier: "Verdict") -> bool:
+        """Return whether this verdict may take the place of an earlier one on the same run.
+
+        A worse verdict always may. Any other must have all the checks, models, specs and formulas of the earlier one.
+        A better one may come from a weaker manifest, so it may only replace a replay that has failed to finish.
+        """
 
         def parts(verdict: Verdict) -> set[tuple[str, str]]:
             checks = {(check.name, model) for check in verdict.required for model in ("", check.model)}
             return checks | {(spec.name, each) for spec in verdict.scope.specs for each in spec.checked}
 
-        return parts(earlier) <= parts(self)
+        failed = {(check.name, check.status) for check in earlier.required if check.status != "accepted"}
+        if _SEVERITY[self.status] < _SEVERITY[earlier.status] and not failed <= {(TRACE, "unchecked")}:
+            return False
+        return _SEVERITY[self.status] > _SEVERITY[earlier.status] or parts(earlier) <= parts(self)
 
     @property
     def exit_code(self) -> int:

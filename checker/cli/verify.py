@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
 from msgspec.structs import replace
@@ -17,8 +17,6 @@ from checker.trace_module.check import ModuleOptions, verify_logs
 from checker.untrusted import require_no_link
 from checker.verdict import recorded_verdict
 from checker.verify import Options, verify
-
-_SEVERITY: Final = {"accepted": 0, "unchecked": 1, "refused": 2}
 
 
 def verify_command(
@@ -127,8 +125,8 @@ def verify_command(
     TLC checks that the spec allows every event that the nodes recorded, and a consistency model checks the responses
     that clients received.
 
-    The run's verdict.json is replaced only by a worse verdict, or by one that repeats all its checks. Otherwise the
-    reports go to RUN/rechecked.
+    The run's verdict.json is not replaced by a better verdict, nor by an equal one with fewer checks. Such reports go
+    to RUN/rechecked.
 
     Trace folders have no history of clients, so only their traces are checked. Nothing is written into them; give --out
     for a report.
@@ -167,13 +165,13 @@ def verify_command(
             verdict = verify(run, options, progress.notify)
     verdict = verdict.requiring(required_actions or ())
     earlier = recorded_verdict(run)
-    is_narrower = bool(earlier.checks) and (since_ms is not None or not verdict.repeats(earlier))
-    if is_narrower:
-        verdict = replace(verdict, wider_status=earlier.status)
+    is_partial = since_ms is not None and bool(earlier.checks) and verdict.status == "accepted"
+    if is_partial or not verdict.may_replace(earlier):
+        verdict = replace(verdict, recorded_status=earlier.status)
     exit_code, evidence = verdict.exit_code, None
     try:
-        if is_narrower and _SEVERITY[verdict.status] <= _SEVERITY[earlier.status]:
-            out = out or rechecked_folder(run)
+        if verdict.recorded_status and (out is None or out.resolve() == run.resolve()):
+            out = rechecked_folder(run)
         if junit is not None:
             require_no_link(junit)
             junit.parent.mkdir(parents=True, exist_ok=True)

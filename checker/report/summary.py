@@ -124,10 +124,8 @@ def as_junit(verdict: Verdict) -> bytes:
 
 def conclusion(verdict: Verdict) -> str:
     """Return the reason for a verdict's status in a few words, such as "3 anomalies in the nodes' traces"."""
-    if verdict.status == "accepted" and verdict.wider_status not in (None, "accepted"):
-        return (
-            f"these checks passed, but the run's own {VERDICT_FILE} has further checks, and says {verdict.wider_status}"
-        )
+    if verdict.status == "accepted" and verdict.recorded_status not in (None, "accepted"):
+        return f"these checks passed, but the run's own {VERDICT_FILE} says {verdict.recorded_status}"
     if verdict.status == "accepted":
         return "every check passed" if verdict.required == verdict.checks else "every required check passed"
     subjects = _SUBJECTS | ({TRACE: "the logs"} if verdict.check(TRACE).is_of_logs else {})

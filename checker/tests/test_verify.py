@@ -313,7 +313,7 @@ def test_since_replays_only_recently_used_keys_but_from_their_beginning(lock: Lo
 
 
 @pytest.mark.gate
-def test_a_runs_verdict_is_replaced_only_by_a_worse_one_or_by_one_that_repeats_its_checks(lock: LockRun) -> None:
+def test_a_runs_verdict_is_replaced_only_by_a_worse_one_unless_its_replay_failed(lock: LockRun) -> None:
     def after_verifying(earlier: Check) -> tuple[str, str]:
         write_reports(Verdict(checks=[earlier]), lock.write())
         output = CliRunner().invoke(app, ["verify", str(lock.path), "--manifest", str(lock.manifest)]).stdout
@@ -323,7 +323,8 @@ def test_a_runs_verdict_is_replaced_only_by_a_worse_one_or_by_one_that_repeats_i
     status, last_line = after_verifying(Check("history", [Anomaly("stale-read", "")]))
     assert status == "refused" and "says refused" in last_line
     assert recorded_verdict(lock.path / "rechecked").status == "accepted"
-    assert after_verifying(Check("trace", [Anomaly("not-a-step", "")]))[0] == "accepted"
+    assert after_verifying(Check("trace", [Anomaly("not-a-step", "")]))[0] == "refused"
+    assert after_verifying(Check("trace", reasons=["TLC was stopped"]))[0] == "accepted"
     lock.turns(1, "gate", step=-1)
     assert after_verifying(Check("history"))[0] == "refused"
 
