@@ -102,11 +102,7 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
             not_checked[_quoted(source, part, _SPECIFICATION)] = (
                 _NOT_FAIRNESS if part.kind == "liveness" else _UNRECOGNISED
             )
-    # A replaced constant only sizes the spec, whereas a replaced action or guard makes it another spec.
-    replaced = set(map(ex.spelling, spec.constants))
-    used = source.behind(*init, *filter(None, [whole.next]))
-    is_altered = any(ex.spelling(each.operator) in replaced and _has_state(source, each.name) for each in used)
-    is_covered = not not_checked and not is_altered
+    is_covered = not not_checked and not _altered(source, whole, spec.constants)
     checked += spec.invariants
     for name in spec.properties:
         if name not in source.levels:
@@ -147,6 +143,8 @@ def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScop
     else:
         missing = f"{manifest.trace_config.name} has no PROPERTY Spec"
         gaps = {name: "" if is_part else missing for name, is_part in _parts_of_spec(source, safety).items()}
+        altered = _altered(source, temporal.specification(source, source.named("Spec")), tlc_config.assignments(config))
+        gaps |= {f"the definition of {name}": f"replaced in {manifest.trace_config.name}" for name in sorted(altered)}
     shown = (name for name, gap in gaps.items() if not gap)
     checked = (_ACTIONS, *shown, *tlc_config.names(config, "INVARIANT"), *safety)
     not_checked = {name: gap for name, gap in gaps.items() if gap}
@@ -168,8 +166,12 @@ def title(name: str) -> str:
     return _SPECIFICATION if name == _OTHER_CONJUNCTS else name.removeprefix(_SAFETY_OF)
 
 
-def _has_state(source: Source, name: str) -> bool:
-    return name in source.definitions and source.definitions[name].body.level > ex.Level.CONSTANT
+def _altered(source: Source, whole: temporal.Specification, replaced: Iterable[str]) -> set[str]:
+    """Return the replaced definitions that make a specification another one. A replaced constant only sizes it."""
+    parts = filter(None, (*whole.init, whole.next, whole.subscript, *(part.formula for part in whole.other)))
+    used = source.definitions.keys() & {each.operator for each in source.behind(*parts)}
+    with_state = {ex.spelling(name) for name in used if source.definitions[name].body.level > ex.Level.CONSTANT}
+    return with_state.intersection(map(ex.spelling, replaced))
 
 
 def _side_conditions(

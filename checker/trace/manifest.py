@@ -812,6 +812,8 @@ def _spec_errors(manifest: Manifest) -> Iterator[str]:
     if spec is None:
         return
     yield from (f"spec.initial: there is no event {name!r}" for name in spec.initial if name not in manifest.kinds)
+    if spec.initial and not spec.init and not any(kind.transition.snapshot for kind in manifest.kinds.values()):
+        yield "spec.initial: nothing would check these events; read them in spec.init, or give them a snapshot"
     for name in spec.model_values:
         if not _NAME.fullmatch(name) or name in manifest.kinds:
             yield f"spec.model_values: {name!r} is a kind of event or not a TLA+ name; leave it a string"
