@@ -8,15 +8,13 @@ replay is separate, so that its failure cannot change a verdict.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, cast
 
-from msgspec.structs import replace
-
 from checker.errors import CannotCheck
 from checker.replay.coverage import ALL
 from checker.replay.obligations import EVENT
 from checker.replay.replay import Replay
 from checker.tla import expression as ex
 from checker.tla import temporal, tlc_config
-from checker.tla.actions import Disjunct, named_actions
+from checker.tla.actions import Disjunct, calling, expanded_to, named_actions
 from checker.tla.expression import Expression, Kind, canonical
 from checker.tla.marks import Mark
 from checker.tla.tla_source import Source
@@ -26,7 +24,6 @@ EVENTS_MAX: Final = 20_000
 """The number of events that are replayed again. An action that only later events may have taken stays unknown."""
 TIMEOUT_S: Final = 60.0
 _TAKEN: Final = Mark("taken")
-_FALSE: Final = Expression(Kind.BUILT_IN, "FALSE")
 _NOTING: Final = r"""VARIABLE taken__
 Init__ == {init} /\ taken__ = {{}}
 Next__ == {step} /\ taken__' = taken__ \cup {taken}
@@ -55,16 +52,16 @@ def actions_taken(replay: Replay) -> dict[str, bool | None]:
         return dict(occurs)
     names = frozenset(each.name for each in actions)
     source = source.without(tlc_config.assignments(config))
-    step = _unfolded(source, own.next, names)
+    step = expanded_to(source, own.next, names | {"Kind"})
     certain, possible, has_unnamed_steps = set[str](), set[str](), False
     for kind in (kind for kind in manifest.kinds.values() if occurs[kind.name]):
-        formula = _unfolded(source, source.named(kind.replay, ex.bound_name(EVENT)), names) if manifest.spec else step
+        formula = expanded_to(source, source.named(kind.replay, ex.bound_name(EVENT)), names) if manifest.spec else step
         calls = _calls(source, formula, names, kind.name) or _Calls()
         if not (manifest.spec and kind.name in manifest.spec.initial):
             certain |= calls.certain
         possible |= calls.possible
         has_unnamed_steps |= not calls.certain and (bool(kind.transition.steps) or not manifest.spec)
-    tests = {name: _only(step, name) or _FALSE for name in possible - certain}
+    tests = {name: calling(step, name) or ex.FALSE for name in possible - certain}
     # Unless the checker has derived Next from the calls, a formula may take an action without calling it.
     evaluates_next = manifest.spec is not None and manifest.spec.check_next
     is_derived = replay.driver.checks.covers_specification and bool(manifest.spec or manifest.refines)
@@ -89,19 +86,8 @@ def _own_specification(source: Source, config: str) -> temporal.Specification | 
     return temporal.Specification([source.named(init)], source.named(step), ())
 
 
-def _unfolded(source: Source, formula: Expression, actions: frozenset[str]) -> Expression:
-    """Return a formula with the definitions expanded that lead to an action, or to a test of the event's kind."""
-    if formula.operator in (ex.AND, ex.OR, ex.IF, ex.EXISTS, "=>", "$Case", "$Pair"):
-        return replace(formula, operands=tuple(_unfolded(source, each, actions) for each in formula.operands))
-    if formula.operator in actions or not (formula.kind == Kind.DEFINITION or formula.operator == ex.LET):
-        return formula
-    is_relevant = any(each.operator in actions or each.operator == "Kind" for each in source.behind(formula))
-    body = source.expanded(formula) if is_relevant else None
-    return _unfolded(source, body, actions) if body else formula
-
-
 def _calls(source: Source, formula: Expression, actions: frozenset[str], kind: str) -> _Calls | None:
-    """Return the calls of an unfolded formula for an event of this kind, or None if the formula is then false."""
+    """Return the calls of an expanded formula for an event of this kind, or None if the formula is then false."""
     match formula.operator, formula.operands:
         case ex.AND | ex.EXISTS, parts:
             total = _Calls()
@@ -130,25 +116,6 @@ def _is_kind_of_next_event(source: Source, expression: Expression) -> bool:
     return canonical(event) == canonical(ex.built_in(ex.APPLY, trace, source.named("cursor")))
 
 
-def _only(formula: Expression, action: str) -> Expression | None:
-    """Return an unfolded formula without the alternatives that do not call an action, or None if none is left."""
-    match formula.operator, formula.operands:
-        case ex.OR, parts:
-            found = [each for part in parts if (each := _only(part, action))]
-        case ex.AND | ex.EXISTS, parts:
-            narrowed = ((at, each) for at, part in enumerate(parts) if (each := _only(part, action)))
-            found = [replace(formula, operands=(*parts[:at], each, *parts[at + 1 :])) for at, each in narrowed]
-        case ex.IF | "=>", (test, *branches):
-            then, otherwise, *_ = (*(_only(each, action) for each in branches), None)
-            found = [ex.built_in(ex.IF, test, then or _FALSE, otherwise or _FALSE)] if then or otherwise else []
-        case "$Case", arms if action in formula.names(Kind.DEFINITION):
-            pairs = (replace(arm, operands=(arm.operands[0], _only(arm.operands[1], action) or _FALSE)) for arm in arms)
-            found = [replace(formula, operands=tuple(pairs))]
-        case name, _:
-            found = [formula] if name == action else []
-    return ex.any_of(found) if found else None
-
-
 def _with_changes(
     replay: Replay, tests: Mapping[str, Expression], actions: Iterable[Disjunct]
 ) -> dict[str, Expression]:
@@ -156,7 +123,7 @@ def _with_changes(
     changes = ex.built_in(ex.NOT, ex.built_in(ex.UNCHANGED, replay.driver.source.named("TraceVariables")))
     extended = dict(tests)
     for action in actions:
-        extended[action.name] = ex.any_of([extended.get(action.name, _FALSE), ex.all_of([changes, action.closed])])
+        extended[action.name] = ex.any_of([extended.get(action.name, ex.FALSE), ex.all_of([changes, action.closed])])
     return extended
 
 

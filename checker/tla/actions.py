@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from checker.tla import expression as ex
 from checker.tla.expression import Bound, Expression, Kind
 from checker.tla.tla_source import Source
@@ -71,6 +73,38 @@ def free_actions(formula: Expression, *, within_bounds: bool = False, bound: fro
         return {name for part in parts for name in free_actions(part, within_bounds=within_bounds, bound=bound)}
     free = bound.intersection(each.name for each in parts if each.kind == Kind.BOUND)
     return {operator} if formula.kind == Kind.DEFINITION and len(free) == len(parts) else set()
+
+
+def expanded_to(source: Source, formula: Expression, operators: frozenset[str]) -> Expression:
+    """Return a formula with the definitions expanded that lead to one of these operators."""
+    if formula.operator in (ex.AND, ex.OR, ex.IF, ex.EXISTS, "=>", "$Case", "$Pair"):
+        return replace(formula, operands=tuple(expanded_to(source, each, operators) for each in formula.operands))
+    if formula.operator in operators or not (formula.kind == Kind.DEFINITION or formula.operator == ex.LET):
+        return formula
+    is_relevant = any(each.operator in operators for each in source.behind(formula))
+    body = source.expanded(formula) if is_relevant else None
+    return expanded_to(source, body, operators) if body else formula
+
+
+def calling(formula: Expression, action: str) -> Expression | None:
+    """Return a result of `expanded_to` without the alternatives that do not call an action, or else None."""
+    match formula.operator, formula.operands:
+        case ex.OR, parts:
+            found = [each for part in parts if (each := calling(part, action))]
+        case ex.AND | ex.EXISTS, parts:
+            narrowed = ((at, each) for at, part in enumerate(parts) if (each := calling(part, action)))
+            found = [replace(formula, operands=(*parts[:at], each, *parts[at + 1 :])) for at, each in narrowed]
+        case ex.IF | "=>", (test, *branches):
+            then, otherwise, *_ = (*(calling(each, action) for each in branches), None)
+            found = [ex.built_in(ex.IF, test, then or ex.FALSE, otherwise or ex.FALSE)] if then or otherwise else []
+        case "$Case", arms if action in formula.names(Kind.DEFINITION):
+            pairs = (
+                replace(arm, operands=(arm.operands[0], calling(arm.operands[1], action) or ex.FALSE)) for arm in arms
+            )
+            found = [replace(formula, operands=tuple(pairs))]
+        case name, _:
+            found = [formula] if name == action else []
+    return ex.any_of(found) if found else None
 
 
 def _actions(source: Source, formula: Expression, context: Context, *, is_whole: bool = False) -> Iterator[Disjunct]:

@@ -187,6 +187,7 @@ class Expression(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 TRUE: Final = Expression(Kind.BUILT_IN, "TRUE")
+FALSE: Final = Expression(Kind.BUILT_IN, "FALSE")
 
 
 def spelling(name: str) -> str:

@@ -533,7 +533,7 @@ def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
             violated = violated or DEADLOCK
         elif code == _TEMPORAL:
             violated = violated or TEMPORAL
-        elif severity in (_ERROR, _BUG) and (broken := _VIOLATED.search(text)):
+        elif severity in (_ERROR, _BUG) and (broken := _VIOLATED.match(text)):
             violated = violated or broken.group(1)
             if code in _INITIALLY_VIOLATED and not behaviour:  # the state is part of this message
                 behaviour.append("1: <Initial predicate>\n" + text.partition("\n")[2])

@@ -100,6 +100,8 @@ def _checks(
         notify(f"checked {len(total.keys)} of {counted(len(files), 'log')}")
     if left_out := sum(max(0, len(log.records) - outcome.length) for log, outcome in accepted):
         total.notes.append(f"the module leaves {counted(left_out, 'record')} out of {module.events}")
+    if passed := sum(outcome.length - len(outcome.events) for _, outcome in accepted):
+        total.notes.append(f"no step began at {counted(passed, 'event')}, which the module may not have checked")
     if fields := placeholder_fields(record for log, _ in accepted for record in log.records):
         total.notes.append(
             f"TLC has only integers of 32 bits, and got other numbers as text in: {', '.join(sorted(fields))}"

@@ -3,13 +3,14 @@
 Counting has its own runs of TLC, so that an action which is slow or impossible to evaluate cannot change a verdict.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Executor
 from dataclasses import replace
 from typing import Final, cast
 
 from checker.errors import CannotCheck
-from checker.tla.actions import named_actions
+from checker.tla import expression as ex
+from checker.tla.actions import calling, expanded_to, named_actions
 from checker.tla.literals import as_json, literal
 from checker.tla.tla_value import Set, parse
 from checker.trace_module.log import Log
@@ -27,9 +28,7 @@ def actions_taken(
     try:
         relation = spec_formulas(module, None).next
         assert relation is not None
-        actions = [
-            (each.name, module.source.printer.operand(each.closed)) for each in named_actions(module.source, relation)
-        ]
+        actions = list(_tests(module, relation))
     except CannotCheck:
         return {}, ["the spec's actions were not counted, because no Spec or Next apart from the trace's own was found"]
     unchecked = replace(module.formulas, kept=[each for each in module.formulas.kept if each[0] == "CONSTRAINT"])
@@ -54,3 +53,13 @@ def actions_taken(
     failed = [log.file for (log, _), result in zip(accepted, results, strict=True) if not result]
     notes = [f"TLC failed or took too long to count the spec's actions in {file}" for file in failed[:1]]
     return {name: name in taken or (None if failed else False) for name, _ in actions}, notes
+
+
+def _tests(module: TraceModule, relation: ex.Expression) -> Iterator[tuple[str, str]]:
+    """Yield each action's name, with TLA+ that holds if a step calls the action, or changes the state as it does."""
+    source, actions = module.source, named_actions(module.source, relation)
+    step = expanded_to(source, module.next, frozenset(each.name for each in actions))
+    state = ex.built_in(ex.TUPLE, *map(source.named, source.variables_behind(relation)))
+    for each in actions:
+        test = ex.built_in(ex.IF, ex.built_in(ex.UNCHANGED, state), calling(step, each.name) or ex.FALSE, each.closed)
+        yield each.name, source.printer.operand(test)

@@ -50,6 +50,7 @@ class Formulas:
         set_aside: The reason why a conjunct is not checked, by its description.
         undecided: A message for each conjunct that cannot be checked. No log may be accepted while there is one.
         stops_at_end: Whether plain TLC would take no step after the last event.
+        counts_steps: Whether the module's own test of progress demands a step for each event.
     """
 
     kept: list[tuple[str, str, Expression]] = field(default_factory=list)
@@ -57,6 +58,7 @@ class Formulas:
     set_aside: dict[str, str] = field(default_factory=dict)
     undecided: list[str] = field(default_factory=list)
     stops_at_end: bool = False
+    counts_steps: bool = False
 
     @property
     def checked(self) -> tuple[str, ...]:
@@ -97,6 +99,7 @@ def sort_formulas(
         if each in progress:
             result.set_aside[description] = _ONLY_PROGRESS
             result.stops_at_end |= progress[each] in _STOPPING
+            result.counts_steps |= progress[each] == "diameter"
         elif set(each.names).intersection(set_aside if each in obstacles else entirely):
             result.set_aside[description] = "--set-aside names it"
         elif each in obstacles:
@@ -111,8 +114,9 @@ def sort_formulas(
         else:
             result.kept.append((each.keyword, name, each.formula))
     if tlc_config.check_deadlock(config) is not False:
-        if shapes.has_conditional_end():
-            result.goals.append(("CHECK_DEADLOCK", Expression(Kind.BUILT_IN, "ENABLED", (step,), Level.STATE)))
+        if shapes.may_stutter(step) and not result.stops_at_end:  # then a good log does not end in a deadlock
+            goes_on = Expression(Kind.BUILT_IN, "ENABLED", (step,), Level.STATE)
+            result.kept.append(("INVARIANT", "CHECK_DEADLOCK", ex.built_in("=>", position.has_ended(), goes_on)))
         result.set_aside["deadlock"] = _ONLY_PROGRESS
     return result
 
@@ -165,16 +169,20 @@ class _Shapes:
         parts = _conjuncts(self.source, _Conjunct("", (), goal))
         return goal if goal.level <= Level.STATE and any(self.of(each.formula) == "ended" for each in parts) else None
 
-    def has_conditional_end(self) -> bool:
-        r"""Return whether the module avoids the final deadlock by a step like `l > Len(Log) /\ P /\ UNCHANGED vars`."""
-        actions = (each for each in self.source.behind(self.step) if each.operator == ex.AND and each.is_action)
-        stuttering = (each for each in actions if not any(part.operator == ex.PRIME for part in each.walk()))
-        for action in stuttering:
-            guards = ex.all_of(each for each in action.operands if not each.is_action)
-            shapes = {self.of(each.formula) for each in _conjuncts(self.source, _Conjunct("", (), guards))}
-            if shapes > {"ended"}:
-                return True
-        return False
+    def may_stutter(self, action: Expression) -> bool:
+        """Return whether an action has an alternative that changes nothing, and that the log's end does not disable."""
+        action = unfolded(self.source, action)
+        match action.operator, action.operands:
+            case (ex.OR | ex.EXISTS | "$Case", (*parts,)) | (ex.IF | "$Pair", (_, *parts)):
+                return any(map(self.may_stutter, parts))
+            case ex.AND, _ if action.is_action:
+                parts = [each.formula for each in _conjuncts(self.source, _Conjunct("", (), action))]
+                return all(
+                    self.may_stutter(each) if each.is_action else self.of(each) != "unfinished" for each in parts
+                )
+            case "=", (left, right):
+                return canonical(left) == canonical(ex.built_in(ex.PRIME, right))
+        return action.operator in (ex.UNCHANGED, ex.OR_UNCHANGED)
 
     def _disjuncts(self, formula: Expression) -> set[str]:
         formula = unfolded(self.source, formula)

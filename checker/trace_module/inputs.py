@@ -155,7 +155,7 @@ class Inputs:
         inside = [each for body in reading for each in body.walk()]
         reads = reads_in(inside)
         arguments = sorted({source.text(each.argument) for each in reads})
-        are_branches = len(reading) == 1 and sum(each.operator == ex.IF for each in inside) >= len(reads) - 1
+        are_branches = len(reading) == 1 and _reads_at_once(reading[0]) == 1
         if len(arguments) > 1 and not are_branches:
             raise CannotCheck(f"{name} depends on several files ({', '.join(arguments)}); merge them into one log")
         defined = {definition.name for each in inside for definition in each.definitions}
@@ -214,3 +214,9 @@ def _json_literal(value: Any) -> str:
     if value is None:
         raise CannotCheck("TLC cannot read the JSON value null; leave such fields out")
     return literal(value)
+
+
+def _reads_at_once(value: Expression) -> int:
+    """Return the greatest number of calls that read JSON in one evaluation of an expression."""
+    counts = list(map(_reads_at_once, value.children))
+    return counts[0] + max(counts[1:]) if value.operator == ex.IF else len(reads_in([value])) + sum(counts)

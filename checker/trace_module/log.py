@@ -5,7 +5,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from decimal import Decimal
+from decimal import Context, Decimal
 from pathlib import Path
 from typing import Any, Final
 
@@ -81,7 +81,8 @@ def read_json(file: Path, *, has_lines: bool) -> dict[int, Any]:
 def _number(text: str) -> int | str:
     number = Decimal(text)
     fits = number.is_finite() and abs(number) <= INTEGER_MAX and number == int(number)
-    return int(number) if fits else text + _NO_INTEGER
+    # Equal numbers must get equal placeholders, however they were written.
+    return int(number) if fits else f"{number.normalize(Context(prec=len(text)))}{_NO_INTEGER}"
 
 
 def _record(fields: dict[str, Any]) -> dict[str, Any]:

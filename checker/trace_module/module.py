@@ -179,9 +179,10 @@ def _counting_levels(
 
 
 def _substituted(source: Source, config: str) -> Source:
-    definitions, levels = dict(source.definitions), dict(source.levels)
-    for name, assigned in tlc_config.assignments(config).items():
-        definitions.pop(name, None)
+    """Return a source in which an overridden definition has its replacement's body. In an instance, it has none."""
+    assignments = tlc_config.assignments(config)
+    definitions, levels = dict(source.without(assignments).definitions), dict(source.levels)
+    for name, assigned in assignments.items():
         if assigned.startswith("<-") and (other := re.sub(r"<- ?(\[.*\])? ?", "", assigned)) in source.definitions:
             definitions[name] = msgspec.structs.replace(source.definitions[other], name=name)
             levels[name] = source.levels[other]

@@ -37,6 +37,11 @@ class Position:
         addition = f" {'+' if self.offset > 0 else '-'} {abs(self.offset)}" if self.offset else ""
         return source.printer.text(self.counter) + addition
 
+    def has_ended(self) -> Expression:
+        """Return the formula that the position is past the last event."""
+        number = ex.built_in("+", self.counter, Expression(Kind.NUMBER, f"({self.offset})"))
+        return ex.built_in(">", number, ex.built_in("Len", self.events))
+
     def comparison(self, source: Source, formula: Expression) -> tuple[str, int] | None:
         r"""Return (R, n) if a formula means `position R Len(events) + n`, where R is `\leq`, `>`, `=` or `/=`."""
         length, relation, sides = source.named("Len", self.events), formula.operator, formula.operands
@@ -89,8 +94,8 @@ def find_position(
         offset = min(read)
     else:
         raise CannotCheck(f"it is not clear at which value of {source.text(counter)} the log ends; {ADVICE}")
-    init_reads = offset == guarded and any(_reads(list(_evaluated(source, init, sequences)), [events]))
-    may_start_later = offset == min(read) and (offset <= 0 or init_reads)
+    init_reads = any(_reads(list(_evaluated(source, init, sequences)), [events]))
+    may_start_later = offset == min(read) and init_reads and (offset <= 0 or offset == guarded)
     return Position(plain.events, counter, offset, not may_start_later)
 
 

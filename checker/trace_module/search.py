@@ -63,6 +63,7 @@ Stutters__ == {has_only_names} /\ Step__ /\ ToString(<<{others}>>') = ToString(<
 Next__ ==
     IF Exited__ /\ GoesOn__
     THEN Reached__ /\ {before} /\ (Stutters__ \/ Step__) /\ position__' = ({position})' /\ {after}
+        /\ ({counts_steps} => position__' <= position__ + 1)
         /\ notes__' = notes__ \cup {notes}
     ELSE FALSE
 View__ == <<{view}>>
@@ -123,6 +124,7 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
         print_missed=_MISSED.print(POSITION),
         print_exited=_EXITED.print(POSITION),
         after_end=literal(not module.formulas.stops_at_end) if module.is_exhaustive else '~TLCSet("exit", TRUE)',
+        counts_steps=literal(module.formulas.counts_steps),
         exit_register=EXIT_REGISTER,
         printed_register=_PRINTED_REGISTER,
         module=MODULE,

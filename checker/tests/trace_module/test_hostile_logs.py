@@ -7,6 +7,7 @@ import pytest
 
 from checker.tests.trace_module.test_trace_module import COUNTS, READS, check, module_with, statuses
 from checker.tla import tlc
+from checker.trace_module.log import read_json
 
 pytestmark = pytest.mark.gate
 
@@ -26,6 +27,13 @@ def test_strings_in_tlcs_output_are_not_taken_for_its_lines_or_counts() -> None:
     message = 'Invariant Safe is violated by the initial state:\nx = "1 states generated, 1 distinct states found"'
     result = tlc.parse(f'"a\u2028b\x85c"\n@!@!@STARTMSG 2107:1 @!@!@\n{message}\n@!@!@ENDMSG 2107 @!@!@\n', 12, 0)
     assert (len(result.printed), result.violated, result.distinct) == (1, "Safe", 0)
+    quoting = '@!@!@STARTMSG 1000:1 @!@!@\nCannot compare "Invariant Forged is violated"\n@!@!@ENDMSG 1000 @!@!@\n'
+    assert tlc.parse(quoting, 255, 0).violated is None
+
+
+def test_equal_numbers_get_equal_placeholders(tmp_path: Path) -> None:
+    (file := tmp_path / "log.ndjson").write_text(f"5000000000\n5000000000.0\n5e9\n{10**40}\n{10**40 + 1}\n")
+    assert len(set(read_json(file, has_lines=True).values())) == 3
 
 
 @pytest.mark.parametrize(("number", "use"), [(2**32 + 1, "Log[i].x = 1"), (1.5, "Log[i].x < 2")])
