@@ -10,6 +10,9 @@ from msgspec import Meta
 
 LeaseAge = Annotated[int, Meta(description="since the request of the read that granted the last lease")]
 Chunks = Annotated[tuple[tuple[int, str], ...], Meta(description="the number and the name of each chunk")]
+Generations = Annotated[
+    tuple[tuple[str, int], ...], Meta(description="the path and the saved generation of each bucket and of the canary")
+]
 DiskVersion = Annotated[int, Meta(description="the cluster version whose format the node's disks have")]
 
 
@@ -184,6 +187,7 @@ class UploadSection(_OfCheckpoint, frozen=True):
     section: SectionVersion
     chunks: Chunks
     uploaded: Chunks
+    generations: Generations
 
 
 class PublishManifest(_OfCheckpoint, frozen=True):
@@ -201,16 +205,20 @@ class NoteManifest(_OfCheckpoint, frozen=True):
     """A node is about to record in the cluster that the origin has held the checkpoint manifest `sequence`."""
 
     sequence: int
+    settings: SectionVersion
+    generations: Generations
 
 
 class RelyOnSettings(_OfCheckpoint, frozen=True):
     """A node stops delaying the write-throughs that need this `generation` of a bucket or of the master keys.
 
-    `saved` has the generation in the current checkpoint, and in each outdated one that no pointer has replaced yet.
+    There is one event for the current checkpoint, and one for each outdated one that no pointer has replaced yet.
+    `saved` is the generation of `register` in that checkpoint, according to the cluster's record.
     """
 
+    register: str
     generation: int
-    saved: tuple[int, ...]
+    saved: int
 
 
 class CollectChunks(_OfCheckpoint, frozen=True):

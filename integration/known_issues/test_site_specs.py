@@ -6,6 +6,8 @@ import pytest
 
 from tracegen.systems.amberio.tests.sim import test_site_replays as site
 
+REMOVAL = ("DeferRemoval", "BeginSave", "EndSave", "ShipRemoval")
+
 
 @pytest.mark.deep
 @pytest.mark.xfail(
@@ -15,9 +17,9 @@ from tracegen.systems.amberio.tests.sim import test_site_replays as site
     ("manifest", "lines"),
     [
         (site.FENCE, [site.lease("own"), site.release("own", "read"), site.of_fence("SendWrite", age_ms=1)]),
-        (site.CHECKPOINT, [site.of_checkpoint("RelyOnSettings", generation=5, saved=[5])]),
+        (site.CHECKPOINT, [site.of_checkpoint(event, removal="r") for event in REMOVAL]),
     ],
-    ids=["a write follows the release", "the settings were never saved"],
+    ids=["a write follows the release", "the tables were never saved"],
 )
 def test_a_neglected_duty_is_refused(manifest: str, lines: list[site.Line], tmp_path: Path) -> None:
     assert site.refused_events(tmp_path, manifest, lines)

@@ -15,19 +15,23 @@
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets, TLC
 
-CONSTANTS Node, Name, Number, Content, Digest, ETag, RemovalId
+CONSTANTS Node, Name, Number, Content, Digest, ETag, Register, RemovalId
 
 VARIABLES saver,      \* by node and name of a section: the save in progress
           seen,       \* by node: the manifests that it has read or published
           published,  \* the sections of these manifests
           chunksOf,   \* by section: the chunks that it names
           collected,  \* pairs of a section and a chunk that was deleted because that section did not name it
+          settingsOf, \* by section: the settings that it has
+          noted,      \* the settings of the published sections that the cluster has recorded
           removals,   \* the deletions that wait for a save, as records [node, id, stage]
           isRewound   \* whether somebody has put an earlier manifest back at the origin
 
-vars == <<saver, seen, published, chunksOf, collected, removals, isRewound>>
+ofSettings == <<settingsOf, noted>>
+vars == <<saver, seen, published, chunksOf, collected, removals, ofSettings, isRewound>>
 
 Chunk == (Number \ {0}) \X Digest
+Setting == Register \X (Number \ {0})  \* a generation of a bucket or of the master keys
 Section == [name : Name, number : Number, content : Content]
 Manifest == [sequence : Number, sections : SUBSET Section, etag : ETag]
 
@@ -53,11 +57,12 @@ Describe(s, named) ==
 Init ==
     /\ saver = [k \in {} |-> Idle] /\ seen = [n \in Node |-> {}] /\ chunksOf = [s \in {} |-> {}]
     /\ published = {} /\ collected = {} /\ removals = {} /\ isRewound = FALSE
+    /\ settingsOf = [s \in {} |-> {}] /\ noted = {}
 
 ReadManifest(n, m, rewound) ==
     /\ See(n, m)
     /\ isRewound' = (isRewound \/ rewound)
-    /\ UNCHANGED <<saver, chunksOf, collected, removals>>
+    /\ UNCHANGED <<saver, chunksOf, collected, removals, ofSettings>>
 
 (* The base is published before the registers are read, so its successor has later contents. *)
 (* A node that finds the base damaged shares none of its chunks. After a crash or a failure, *)
@@ -66,7 +71,7 @@ TakeSection(n, base, named) ==
     /\ IF base.number = 0 THEN named = {} ELSE IsPublished(base)
     /\ IF named = {} THEN UNCHANGED chunksOf ELSE Describe(base, named)
     /\ saver' = (<<n, base.name>> :> [step |-> "upload", base |-> base, named |-> named]) @@ saver
-    /\ UNCHANGED <<seen, published, collected, removals, isRewound>>
+    /\ UNCHANGED <<seen, published, collected, removals, ofSettings, isRewound>>
 
 (* A chunk is shared only with the predecessor, and otherwise named after the new section. *)
 UploadSection(n, new, named, uploaded) ==
@@ -76,7 +81,7 @@ UploadSection(n, new, named, uploaded) ==
     /\ named \subseteq saver[n, new.name].named \cup uploaded
     /\ Describe(new, named)
     /\ saver' = [saver EXCEPT ![n, new.name] = [step |-> "publish", base |-> @.base, new |-> new]]
-    /\ UNCHANGED <<seen, published, collected, removals, isRewound>>
+    /\ UNCHANGED <<seen, published, collected, removals, ofSettings, isRewound>>
 
 (* A write with If-Match has replaced the manifest `old`, and changed the sections in `names`. *)
 PublishManifest(n, old, names, etag) ==
@@ -85,15 +90,10 @@ PublishManifest(n, old, names, etag) ==
     /\ See(n, [sequence |-> old.sequence + 1, etag |-> etag,
                sections |-> {s \in old.sections : s.name \notin names} \cup {saver[n, name].new : name \in names}])
     /\ saver' = [k \in DOMAIN saver \ ({n} \X names) |-> saver[k]]
-    /\ UNCHANGED <<chunksOf, collected, removals, isRewound>>
+    /\ UNCHANGED <<chunksOf, collected, removals, ofSettings, isRewound>>
 
 (* From here on, a change that waits for the checkpoint is answered. *)
 NoteManifest(n, sequence) == (\E m \in seen[n] : sequence <= m.sequence) /\ UNCHANGED vars
-
-(* From here on, a write-through that needs this generation of the settings is acknowledged. *)
-(* A recovery also accepts a checkpoint that was left at a former origin, until a pointer    *)
-(* replaces it. So `saved` has the generation in each checkpoint. See CheckpointMoveMC.      *)
-RelyOnSettings(generation, saved) == (\A g \in saved : generation <= g) /\ UNCHANGED vars
 
 (* A chunk with a higher number may belong to a manifest that is on its way. *)
 CollectChunks(section, named, garbage) ==
@@ -102,13 +102,29 @@ CollectChunks(section, named, garbage) ==
     /\ garbage \cap named = {}
     /\ \A c \in garbage : c[1] <= section.number
     /\ collected' = {g \in collected : ~IsLongBefore(g[1], section)} \cup {<<section, c>> : c \in garbage}
-    /\ UNCHANGED <<saver, seen, published, removals, isRewound>>
+    /\ UNCHANGED <<saver, seen, published, removals, ofSettings, isRewound>>
+
+-----------------------------------------------------------------------------
+(* The node that builds a section and all nodes that note it must agree on its settings. *)
+ListSettings(s, settings) ==
+    /\ s \in DOMAIN settingsOf => settings = settingsOf[s]
+    /\ settingsOf' = (s :> settings) @@ [t \in {u \in DOMAIN settingsOf : ~IsLongBefore(u, s)} |-> settingsOf[t]]
+    /\ UNCHANGED <<saver, seen, published, chunksOf, collected, removals, isRewound>>
+
+BuildSettings(s, settings) == ListSettings(s, settings) /\ UNCHANGED noted
+NoteSettings(s, settings) == IsPublished(s) /\ ListSettings(s, settings) /\ noted' = noted \cup settings
+
+(* From here on, a write-through that needs this generation of the register is acknowledged. *)
+(* A recovery also accepts a checkpoint that was left at a former origin, until a pointer    *)
+(* replaces it. So a node takes this step for each checkpoint. See CheckpointMoveMC.         *)
+Covers(settings, register, generation) == \E s \in settings : s[1] = register /\ s[2] >= generation
+RelyOnSettings(register, generation) == Covers(noted, register, generation) /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
 (* The server does not read tables, so the shipment of a deletion waits for a save that began *)
 (* after the deletion.                                                                        *)
 Removal(n, id, stage) == [node |-> n, id |-> id, stage |-> stage]
-SetRemovals(new) == removals' = new /\ UNCHANGED <<saver, seen, published, chunksOf, collected, isRewound>>
+SetRemovals(new) == removals' = new /\ UNCHANGED <<saver, seen, published, chunksOf, collected, ofSettings, isRewound>>
 Advanced(n, from, to) == {IF r = Removal(n, r.id, from) THEN Removal(n, r.id, to) ELSE r : r \in removals}
 
 DeferRemoval(n, id) == SetRemovals(removals \cup {Removal(n, id, "deferred")})
@@ -122,7 +138,8 @@ Next ==
     \/ \E n \in Node, new \in Section, named, uploaded \in SUBSET Chunk : UploadSection(n, new, named, uploaded)
     \/ \E n \in Node : \E old \in seen[n], names \in SUBSET Name, etag \in ETag : PublishManifest(n, old, names, etag)
     \/ \E n \in Node, sequence \in Number : NoteManifest(n, sequence)
-    \/ \E generation \in Number, saved \in SUBSET Number : RelyOnSettings(generation, saved)
+    \/ \E s \in Section, settings \in SUBSET Setting : BuildSettings(s, settings) \/ NoteSettings(s, settings)
+    \/ \E register \in Register, generation \in Number : RelyOnSettings(register, generation)
     \/ \E section \in Section, named, garbage \in SUBSET Chunk : CollectChunks(section, named, garbage)
     \/ \E n \in Node, id \in RemovalId : DeferRemoval(n, id) \/ ShipRemoval(n, id)
     \/ \E n \in Node : BeginSave(n) \/ EndSave(n)

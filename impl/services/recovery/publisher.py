@@ -15,9 +15,8 @@ from msgspec.structs import replace
 
 from impl.base.environment import Clock, Random
 from impl.base.errors import BadSeal, CheckpointDamaged, ForeignCheckpoint, KeyUnavailable, OriginChanged, Overloaded
-from impl.base.model import BUCKETS_START
 from impl.config.storage import DEFAULT_KEY
-from impl.keys.cluster_keys import CANARY, ClusterKeys
+from impl.keys.cluster_keys import ClusterKeys
 from impl.origin.bucket.retries import InDoubt
 from impl.origin.client.exchange import in_exchange
 from impl.origin.definition import SITE_START
@@ -28,7 +27,14 @@ from impl.protocol.site_events import Exchange
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, Header, Home, Manifest, Section
-from impl.services.recovery.record import CheckpointRecord, Outdated, Published, change_record, read_record
+from impl.services.recovery.record import (
+    CheckpointRecord,
+    Outdated,
+    Published,
+    change_record,
+    generations_in,
+    read_record,
+)
 from impl.services.recovery.store import SectionReader, SectionWriter, SiteStore
 from impl.services.recovery.trace import CheckpointTrace
 from impl.tracing.tracer import Tracer
@@ -266,9 +272,10 @@ class Publisher:
                 return found
             if before and (before.bucket or not home or home.bucket):  # a default origin may be a copy of the last
                 found = replace(found, lacks_extents=False, inherited=b"")
-            left = [Outdated(before, found.published.generations)] if before and before.bucket else []
+            last = found.published
+            left = [Outdated(before, last.generations, last.series)] if before and before.bucket else []
             found = replace(found, outdated=tuple(each for each in (*found.outdated, *left) if each.home != home))
-            nothing = Published(found.published.sequence)
+            nothing = Published(last.sequence)
             return replace(found, site=site, home=home, published=nothing, pointers=(), verified_ms=0, problems=())
 
         await change_record(self._node, edit)
@@ -403,19 +410,16 @@ class Publisher:
 
     async def _note(self, tier: OriginTier, manifest: Manifest) -> None:
         """Update the cluster's record with a manifest that is known to be published (spec: `NoteManifest`)."""
-        self._trace.note(manifest)
         settings = (await self._reader(tier, manifest, SETTINGS)).registers
         published = Published(
             manifest.sequence,
             {name: section.digest for name, section in manifest.sections.items()},
             {name: section.taken_ms for name, section in manifest.sections.items()},
-            {
-                path: int(saved.revision.split()[1])
-                for path, saved in settings.items()
-                if path.startswith((BUCKETS_START, CANARY)) and saved.revision.startswith(f"{manifest.epoch} ")
-            },
+            generations_in(settings.values(), manifest.epoch),
             manifest.complete_until_ms,
+            manifest.series,
         )
+        self._trace.note(manifest, published.generations)
 
         def edit(found: CheckpointRecord) -> CheckpointRecord:
             if found.home != manifest.home:

@@ -1,15 +1,16 @@
 """The cluster's record of its checkpoint, which shows whether that is up to date without asking the origin."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 import msgspec
 
 from impl.base.errors import Overloaded
-from impl.base.model import CONTROL_START, SYSTEM_START, Head, WholeBody
+from impl.base.model import BUCKETS_START, CONTROL_START, SYSTEM_START, Head, WholeBody
+from impl.keys.cluster_keys import CANARY
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import Condition
-from impl.services.recovery.layout import Home
+from impl.services.recovery.layout import Home, SavedRegister
 from impl.services.registers import live_head, whole_body
 
 RECORD: Final = SYSTEM_START + "checkpoint"
@@ -25,7 +26,7 @@ class Published(msgspec.Struct, frozen=True):
     """A summary of the latest checkpoint manifest that is known to have reached the origin.
 
     `digests` and `taken_ms` are keyed by section name. `generations` has the saved generation of each bucket's register
-    and of the canary (the record of master keys), by path.
+    and of the canary (the record of master keys), by path. `series` is the `Manifest.series`, which only traces need.
     """
 
     sequence: int = 0
@@ -33,16 +34,18 @@ class Published(msgspec.Struct, frozen=True):
     taken_ms: dict[str, int] = {}
     generations: dict[str, int] = {}
     complete_until_ms: int = 0
+    series: str = ""
 
 
 class Outdated(msgspec.Struct, frozen=True):
     """A checkpoint that was left at a former home. A recovery accepts it until a pointer replaces it.
 
-    `generations` is the last value of `Published.generations` at that home.
+    `generations` and `series` are those of the last `Published` at that home.
     """
 
     home: Home
     generations: dict[str, int]
+    series: str = ""
 
 
 class CheckpointRecord(msgspec.Struct, frozen=True):
@@ -72,6 +75,18 @@ class CheckpointRecord(msgspec.Struct, frozen=True):
     def saved_generations(self, path: str) -> tuple[int, ...]:
         """Return a register's generation in the current checkpoint and in each outdated one, or 0 where it has none."""
         return self.published.generations.get(path, 0), *(each.generations.get(path, 0) for each in self.outdated)
+
+
+def generations_in(registers: Iterable[SavedRegister], epoch: int) -> dict[str, int]:
+    """Return the generations of the buckets and of the canary among these saved registers, by path.
+
+    Registers that were saved in another epoch are left out, because their generations are those of another site.
+    """
+    return {
+        saved.path: int(saved.revision.split()[1])
+        for saved in registers
+        if saved.path.startswith((BUCKETS_START, CANARY)) and saved.revision.startswith(f"{epoch} ")
+    }
 
 
 async def read_record(node: ObjectNode) -> CheckpointRecord:

@@ -56,6 +56,7 @@ from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES, Confi
 from impl.services.recovery.publisher import Cut, Publisher, url_of
 from impl.services.recovery.record import RECORD, CheckpointRecord, change_record, is_warehouse, read_record
 from impl.services.recovery.sections import CheckpointSection, MissingCut, SectionSources
+from impl.services.recovery.trace import CheckpointTrace
 from impl.services.registers import is_ours, live_head
 
 THROUGH_S: Final = 10.0
@@ -412,7 +413,7 @@ class Checkpoints(Job):
             saved = record.saved_generations(path)
             if min(saved) < generation:
                 return False
-            self._tracer.emit(events.RelyOnSettings(SETTINGS, generation, saved))
+            CheckpointTrace(self._tracer).rely(record, path, generation)
             self._generations[path] = min(saved)
         return True
 

@@ -6,7 +6,8 @@ from collections.abc import Iterable
 import msgspec
 
 from impl.protocol import site_events as events
-from impl.services.recovery.layout import Chunk, Manifest, Section, name_of
+from impl.services.recovery.layout import SETTINGS, Chunk, Home, Manifest, Section, name_of
+from impl.services.recovery.record import CheckpointRecord, generations_in
 from impl.services.recovery.store import SectionReader, SectionWriter
 from impl.tracing.tracer import Tracer
 
@@ -47,7 +48,8 @@ class CheckpointTrace:
             named = _chunks((*section.pages, *(each.body for each in registers if isinstance(each.body, Chunk))))
             uploaded = _numbered(key.removeprefix(writer.base.prefix) for key in writer.uploaded)
             version = _version(writer.base.name, section)
-            self._tracer.emit(events.UploadSection(_series(manifest), version, named, uploaded))
+            generations = tuple(generations_in(registers, manifest.epoch).items())
+            self._tracer.emit(events.UploadSection(_series(manifest), version, named, uploaded, generations))
 
     def publish(self, old: Manifest, new: Manifest, at_origin: events.Exchange) -> None:
         """Emit `PublishManifest`: the origin has replaced the manifest `old` with `new`."""
@@ -59,10 +61,19 @@ class CheckpointTrace:
             )
             self._tracer.emit(events.PublishManifest(_series(new), new.sequence, changes, at_origin))
 
-    def note(self, manifest: Manifest) -> None:
-        """Emit `NoteManifest`: the cluster is about to rely on this manifest having been published."""
+    def note(self, manifest: Manifest, generations: dict[str, int]) -> None:
+        """Emit `NoteManifest`: the cluster is about to rely on this manifest, whose settings have `generations`."""
         if self._tracer.is_complete:
-            self._tracer.emit(events.NoteManifest(_series(manifest), manifest.sequence))
+            settings, listed = _version(SETTINGS, manifest.section(SETTINGS)), tuple(generations.items())
+            self._tracer.emit(events.NoteManifest(_series(manifest), manifest.sequence, settings, listed))
+
+    def rely(self, record: CheckpointRecord, path: str, generation: int) -> None:
+        """Emit `RelyOnSettings` for a register, once for the current checkpoint and once for each outdated one."""
+        if self._tracer.is_complete:
+            checkpoints = (record.published.series, record.home), *((old.series, old.home) for old in record.outdated)
+            for (series, home), saved in zip(checkpoints, record.saved_generations(path), strict=True):
+                if series or not saved:  # otherwise a release that records no series has noted the settings
+                    self._tracer.emit(events.RelyOnSettings(_series_at(series, home), path, generation, saved))
 
     def collect(self, manifest: Manifest, reader: SectionReader, garbage: Iterable[str]) -> None:
         """Emit `CollectChunks` for the keys in `garbage` that belong to the reader's section."""
@@ -73,7 +84,11 @@ class CheckpointTrace:
 
 
 def _series(manifest: Manifest) -> str:
-    return f"{manifest.series} at {manifest.home.origin_id}"
+    return _series_at(manifest.series, manifest.home)
+
+
+def _series_at(series: str, home: Home | None) -> str:
+    return f"{series} at {home.origin_id if home else 'no origin'}"
 
 
 def _version(name: str, section: Section) -> events.SectionVersion:

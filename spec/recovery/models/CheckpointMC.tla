@@ -36,6 +36,10 @@ MCSpec == MCInit /\ [][MCNext]_<<vars, manifest, stored>>
 
 FewManifests == manifest.sequence \in Number
 
+(* Chunks and settings do not depend on each other, so each model has only one of the two. *)
+NoSettings == DOMAIN settingsOf = {}
+NoChunks == collected = {} /\ \A s \in DOMAIN chunksOf : chunksOf[s] = {}
+
 (* Only the current manifest can be replaced, so larger models can ignore the earlier ones. *)
 WithoutOldManifests == <<saver, {n \in Node : manifest \in seen[n]}, published, chunksOf, collected, manifest, stored>>
 
@@ -47,11 +51,16 @@ NoChunkIsMissing ==
 (* No change is answered on the strength of a manifest that the origin has not had. *)
 NotedIsPublished == \A n \in Node : ~ENABLED NoteManifest(n, manifest.sequence + 1)
 
+(* No write-through is acknowledged on the strength of settings that the origin has not had. *)
+ReliedIsPublished ==
+    \A register \in Register, generation \in Number : (ENABLED RelyOnSettings(register, generation)) =>
+        \E s \in published \cap DOMAIN settingsOf : Covers(settingsOf[s], register, generation)
+
 (* A save reads the registers only after its base has reached the origin. *)
 NoSaveIsAhead ==
     \A base \in {saver[k].base : k \in DOMAIN saver} :
         base.number = 0 \/ \E s \in manifest.sections : s.name = base.name /\ s.number >= base.number
 
-THEOREM TheOriginAloneIsEnough == MCSpec => [](NoChunkIsMissing /\ NotedIsPublished)
+THEOREM TheOriginAloneIsEnough == MCSpec => [](NoChunkIsMissing /\ NotedIsPublished /\ ReliedIsPublished)
 THEOREM ASectionHasOneHistory == MCSpec => [](NodesAgree /\ NoSaveIsAhead)
 =============================================================================

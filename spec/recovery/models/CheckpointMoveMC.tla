@@ -20,10 +20,11 @@ Save == stored' = [stored EXCEPT ![home] = home] /\ UNCHANGED <<vars, home, outd
 Point(o) == stored[home] > 0 /\ stored' = [stored EXCEPT ![o] = 0] /\ UNCHANGED <<vars, home, outdated, needed>>
 Forget(o) == stored[o] = 0 /\ outdated' = outdated \ {o} /\ UNCHANGED <<vars, home, stored, needed>>
 
+(* The guard of RelyOnSettings holds for each checkpoint that the record lists. *)
 Acknowledge ==
-    /\ RelyOnSettings(home, {stored[o] : o \in outdated \cup {home}})
+    /\ \A o \in outdated \cup {home} : Covers({<<"bucket", stored[o]>>}, "bucket", home)
     /\ needed' = home
-    /\ UNCHANGED <<home, stored, outdated>>
+    /\ UNCHANGED <<vars, home, stored, outdated>>
 
 MCNext == Move \/ Save \/ Acknowledge \/ \E o \in outdated : Point(o) \/ Forget(o)
 MCSpec == MCInit /\ [][MCNext]_<<vars, home, stored, outdated, needed>>

@@ -71,6 +71,7 @@ LEARN: Final = [of_upgrade("n1", "LearnVersion"), of_upgrade("n1", "UseVersion",
 SECTION: Final = {"name": "settings", "number": 1, "content": "a"}
 READ: Final = of_checkpoint("ReadManifest", sequence=1, sections=[SECTION], is_rewound=False, at_origin={"etag": "1"})
 TAKE: Final = of_checkpoint("TakeSection", base=SECTION, chunks=[[1, "x"]])
+NOTE: Final = of_checkpoint("NoteManifest", sequence=1, settings=SECTION, generations=[["b", 4]])
 GOOD_UPGRADES: Final = {
     "the learner is replayed first": [*STARTS, CONFIRM, *LEARN, *finalization("n1.1.2")],
     "a member is dead": [*STARTS, *LEARN, of_upgrade("n2", "Enter", epoch=1, serving=["n2"]), *finalization(None)],
@@ -92,6 +93,12 @@ LIES: Final = {
         [READ, TAKE, of_checkpoint("CollectChunks", section=SECTION, chunks=[], garbage=[[1, "x"]])],
         "CollectChunks",
     ),
+    "the settings were never saved": (
+        CHECKPOINT,
+        [READ, NOTE, of_checkpoint("RelyOnSettings", register="b", generation=5, saved=5)],
+        "RelyOnSettings",
+    ),
+    "a section gains settings": (CHECKPOINT, [READ, NOTE, NOTE | {"generations": [["b", 5]]}], "NoteManifest"),
     "an unread manifest is replaced": (
         CHECKPOINT,
         [READ, of_checkpoint("PublishManifest", sequence=2, changes=[], at_origin={"etag": "3", "condition": "2"})],
@@ -122,6 +129,7 @@ def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
         ("fence-forgotten-at-restart", Case(1, "incidents", "replaced-site-restarts"), "AdmitWrite"),
         ("stale-section-is-published", Case(1, "incidents", "settings-are-saved"), "PublishManifest"),
         ("new-chunks-are-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
+        ("outdated-checkpoint-ignored", Case(1, "incidents", "outdated-checkpoint-is-replaced"), "RelyOnSettings"),
         ("finalize-without-all-nodes", Case(1, "cluster", "finalize-under-faults"), "FinalizeUpgrade"),
     ],
 )
