@@ -160,7 +160,7 @@ class _OfCheckpoint(_Event, frozen=True):
 
 
 class ReadManifest(_OfCheckpoint, frozen=True):
-    """A node has read the checkpoint's manifest. `is_rewound` is true if the cluster has recorded a later one.
+    """A node has read the checkpoint's manifest. `is_rewound` is true if that origin has had a later one.
 
     `at_origin` is null if the response was damaged.
     """
@@ -187,6 +187,7 @@ class UploadSection(_OfCheckpoint, frozen=True):
     section: SectionVersion
     chunks: Chunks
     uploaded: Chunks
+    prefix: Annotated[str, Meta(description="the start of the keys of the section's chunks at the origin")]
     generations: Generations
 
 

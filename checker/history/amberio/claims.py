@@ -6,13 +6,15 @@ request (impl/origin/client/exchange.py), so no clocks are compared. A response 
 so a node cannot pass off an old response as a new one.
 
 Events on fences and on the checkpoint's manifest also name the condition of each write, and the content of a fence.
-Sites agree only through these two objects, so this comparison is what joins the replays of different sites.
+Sites agree only through these two objects, so this comparison is what joins the replays of different sites. The log
+must also show each chunk of the checkpoint that a node calls uploaded, and the return of an earlier manifest.
 """
 
 import math
+from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import chain, groupby, islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -113,6 +115,17 @@ class _SiteEvent(msgspec.Struct):
     node: str
     at_origin: _Exchange | None
     found: dict[str, object] | None = None
+    checkpoint: str = ""
+    is_rewound: bool = False
+
+
+class _Upload(msgspec.Struct):
+    """The fields of `UploadSection` that give the start of each uploaded chunk's key."""
+
+    node: str
+    checkpoint: str
+    prefix: str
+    uploaded: list[tuple[int, str]]
 
 
 def check(run: TracedRun) -> Check:
@@ -142,7 +155,7 @@ def check(run: TracedRun) -> Check:
 
 
 def check_site(traces: Path, log: Path) -> Check:
-    """Compare one site's events about fences and checkpoint manifests with the origin's log of responses.
+    """Compare one site's events about fences and the checkpoint with the origin's log of responses.
 
     The result has "false-claim" anomalies for events that no response supports. A key that the log never mentions
     belongs to an origin without a log, so its events are only counted in a note.
@@ -154,18 +167,24 @@ def check_site(traces: Path, log: Path) -> Check:
     Raises:
         CannotCheck: The log or a trace cannot be read.
     """
-    claims = [(event, event.at_origin) for event in run_events(traces, _SITE_KINDS, _SiteEvent) if event.at_origin]
+    events = list(run_events(traces, _SITE_KINDS, _SiteEvent))
+    claims = [(event, event.at_origin) for event in events if event.at_origin]
+    responses = _read_log(log) if events and log.is_file() else []
     fences = defaultdict[_Exchange, list[str]](list)
-    for each in _read_log(log) if claims and log.is_file() else ():
+    for each in responses:
         fences[_Exchange(each.exchange, each.key, each.etag, each.condition)].append(each.fence)
     keys = {exchange.key for exchange in fences}
     compared = [(event, claim) for event, claim in claims if claim.key in keys]
-    false = (
+    unanswered = (
         f"{claim.key}: {event.event} of {event.node} claims {event.found or 'the object'} with the ETag {claim.etag} "
         f"and the condition {claim.condition} in the exchange {claim.id}, but the origin gave no such response"
         for event, claim in compared
         if not any(event.found is None or _is_fence(body, event.found) for body in fences[claim])
     )
+    uploads = run_events(traces, ("UploadSection",), _Upload) if keys else ()
+    series = {event.checkpoint for event, _ in compared}
+    logged = (upload for upload in uploads if upload.checkpoint in series)
+    false = chain(unanswered, _false_rewinds(events, responses), _false_uploads(logged, responses))
     others = len(claims) - len(compared)
     return Check(
         RUN,
@@ -198,6 +217,34 @@ def false_claims(claims: Iterable[Claim], responses: Sequence[LoggedResponse]) -
                 f"{claim.key}: {claim.kind} of {claim.node} claims {_described(claim)} in the exchange "
                 f"{claim.exchange}, but the origin {answered}"
             )
+
+
+def _false_rewinds(events: Iterable[_SiteEvent], responses: Sequence[LoggedResponse]) -> Iterator[str]:
+    """Yield a message for each claim that an earlier manifest was put back, if no ETag of that key has ever returned.
+
+    Such a claim suspends the invariant of Checkpoint.tla. It need not name the ETag that has returned, because another
+    node may already have replaced that manifest.
+    """
+    for node, read in ((each.node, each.at_origin) for each in events if each.is_rewound):
+        if read is None:
+            yield f"ReadManifest of {node} claims that an earlier manifest was put back, but names no response"
+            continue
+        etags = [etag for etag, _ in groupby(each.etag for each in responses if each.key == read.key and each.etag)]
+        if etags and len(etags) == len(set(etags)):
+            yield f"{read.key}: ReadManifest of {node} claims that an earlier manifest was put back, but none was"
+
+
+def _false_uploads(uploads: Iterable[_Upload], responses: Sequence[LoggedResponse]) -> Iterator[str]:
+    """Yield a message for each chunk that is called uploaded, although the origin has never had it.
+
+    The response may have gone to any node, because a save can resume that of another node.
+    """
+    stored = sorted(each.key for each in responses if each.etag)
+    for upload in uploads:
+        for start in (f"{upload.prefix}{number}-{digest}" for number, digest in upload.uploaded):
+            at = bisect_left(stored, start)
+            if not any(key.startswith(start) for key in stored[at : at + 1]):
+                yield f"{start}: UploadSection of {upload.node} claims this chunk, but the origin has never had it"
 
 
 def _read_log(log: Path) -> list[LoggedResponse]:

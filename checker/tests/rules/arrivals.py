@@ -20,6 +20,18 @@ def looked_up(path: str, etag: str | None) -> Records:
     return Records([], [ask], responses=[LoggedResponse("n1", "x", "cluster/run/k", "e1")])
 
 
+def saved(etags: str, *chunks: str, **of_read: object) -> Records:
+    """Return a run that reads the manifest, and calls these chunks uploaded.
+
+    The manifest has had each letter of `etags` in turn. The origin has the chunk "stored", and lacks the chunk "lost".
+    """
+    at_origin = {"id": "x", "key": "manifest", "etag": etags[-1], "condition": None}
+    read = {"event": "ReadManifest", "checkpoint": "c", "at_origin": at_origin, **of_read}
+    upload = {"event": "UploadSection", "checkpoint": "c", "prefix": "c-", "uploaded": [[1, each] for each in chunks]}
+    found = [*(("manifest", etag) for etag in etags), ("c-1-stored0", "e1"), ("c-1-lost0", None)]
+    return Records([], [read, upload], responses=[LoggedResponse("n1", "x", key, etag) for key, etag in found])
+
+
 ONE, TWO, FOUR = put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")
 SHIPPED = OriginEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
 STAGE = OriginEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k", generation=1)
@@ -27,6 +39,9 @@ STAGE = OriginEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k"
 THEIRS = Arrival(ONE.key, None, "e1", is_foreign=True)
 
 WRONG = {
+    "a chunk that never arrived": saved("a", "lost"),
+    "a rewind that never happened": saved("abb", is_rewound=True),
+    "a rewind without a response": saved("aba", is_rewound=True, at_origin=None),
     "a lookup that denies the origin's object": looked_up("run/k", None),
     "a lookup that invents an object": looked_up("run/other", "e1"),
     "a second shipment that is called the first": arrived(

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from checker.history.amberio import clients
-from checker.tests.rules import histories, shared_buckets
+from checker.tests.rules import arrivals, histories, shared_buckets
 from checker.tests.rules.trial import CORRUPTIONS, WAIVED, let_through
 from checker.tests.rules.weakening import weakenings
 
@@ -18,6 +18,10 @@ def test_every_kept_corruption_is_refused(tmp_path: Path) -> None:
 
 def test_what_a_shared_bucket_may_show_is_accepted(tmp_path: Path) -> None:
     assert [name for name, each in shared_buckets.RIGHT.items() if each.checker_in(tmp_path)()] == []
+
+
+def test_a_rewind_and_a_chunk_that_the_log_shows_are_accepted(tmp_path: Path) -> None:
+    assert arrivals.saved("aba", "stored", is_rewound=True).checker_in(tmp_path)() == []
 
 
 def test_a_rule_is_found_in_the_source_and_is_weak_only_while_it_is_tried() -> None:

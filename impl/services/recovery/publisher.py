@@ -309,7 +309,8 @@ class Publisher:
         sequence = max(manifest.sequence, record.published.sequence)
         self._known = _Base(replace(manifest, epoch=record.epoch, home=_home_at(tier), sequence=sequence), etag)
         at_origin = Exchange(exchange, tier.prefix + MANIFEST, etag, None) if header or etag is None else None
-        self._trace.read(self._known.manifest, at_origin, is_rewound=0 < manifest.sequence < sequence)
+        is_rewound = manifest.series == record.published.series and manifest.sequence < sequence
+        self._trace.read(self._known.manifest, at_origin, is_rewound=is_rewound)
         return self._known
 
     async def _opened(self, header: Header, record: CheckpointRecord) -> Manifest | None:
@@ -329,8 +330,8 @@ class Publisher:
         def edit(found: CheckpointRecord) -> CheckpointRecord:
             if found.home != record.home:
                 raise Overloaded("the checkpoint has just moved to another origin; try again")
-            is_same = found.published == record.published
-            return replace(found, published=Published(found.published.sequence)) if is_same else found
+            nothing = Published(found.published.sequence, series=found.published.series)
+            return replace(found, published=nothing) if found.published == record.published else found
 
         await change_record(self._node, edit)
 

@@ -27,7 +27,7 @@ class CheckpointTrace:
 
         Args:
             at_origin: The request that read the manifest, or None if the stored object was malformed.
-            is_rewound: Whether the origin had an older manifest than the last one published.
+            is_rewound: Whether the origin had an older manifest than the last one published there, of the same series.
         """
         if self._tracer.is_complete:
             sections = tuple(_version(name, section) for name, section in manifest.sections.items())
@@ -49,7 +49,8 @@ class CheckpointTrace:
             uploaded = _numbered(key.removeprefix(writer.base.prefix) for key in writer.uploaded)
             version = _version(writer.base.name, section)
             generations = tuple(generations_in(registers, manifest.epoch).items())
-            self._tracer.emit(events.UploadSection(_series(manifest), version, named, uploaded, generations))
+            prefix = writer.base.store.prefix + writer.base.prefix
+            self._tracer.emit(events.UploadSection(_series(manifest), version, named, uploaded, prefix, generations))
 
     def publish(self, old: Manifest, new: Manifest, at_origin: events.Exchange) -> None:
         """Emit `PublishManifest`: the origin has replaced the manifest `old` with `new`."""

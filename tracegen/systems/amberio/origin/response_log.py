@@ -13,6 +13,7 @@ from tracegen.systems.amberio.origin.metadata import GENERATION
 
 EXCHANGE: Final = "x-amberio-exchange"
 FENCE_KEY: Final = ".amberio/site/fence"
+CHUNKS: Final = ".amberio/site/chunks/"
 
 
 class ResponseLog:
@@ -28,13 +29,13 @@ class ResponseLog:
         """Log a response of the origin if it shows whether `key` exists: a success with an ETag, a 204 or a 404.
 
         Responses are ignored if their request lacks the header `x-amberio-exchange`, which links it to the node's
-        trace.
+        trace. Requests for the checkpoint's chunks need no such link, because a chunk's key identifies its content.
         """
         etag = response.headers.get(b"etag", b"").decode("latin-1").strip('"')
         is_present, is_missing = etag and response.status in (200, 206), response.status in (204, 404)
-        if key and EXCHANGE in request_headers and (is_present or is_missing):
+        if key and (EXCHANGE in request_headers or CHUNKS in key) and (is_present or is_missing):
             label = response.headers.get(f"x-amz-meta-{GENERATION}".encode(), b"")
-            exchange, generation = unquote(request_headers[EXCHANGE]), int(label) if label.isdigit() else 0
+            exchange, generation = unquote(request_headers.get(EXCHANGE, "")), int(label) if label.isdigit() else 0
             condition = request_headers.get("if-match", "").strip('"') or request_headers.get("if-none-match")
             fence = response.body.decode("latin-1") if is_present and key.endswith(FENCE_KEY) else ""
             line = LoggedResponse(node, exchange, key, etag if is_present else None, generation, condition, fence)
