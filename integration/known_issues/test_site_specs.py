@@ -13,13 +13,5 @@ REMOVAL = ("DeferRemoval", "BeginSave", "EndSave", "ShipRemoval")
 @pytest.mark.xfail(
     strict=True, raises=AssertionError, reason="The replays of a site believe some statements of its nodes"
 )
-@pytest.mark.parametrize(
-    ("manifest", "lines"),
-    [
-        (site.FENCE, [site.lease("own"), site.release("own", "read"), site.of_fence("SendWrite", age_ms=1)]),
-        (site.CHECKPOINT, [site.of_checkpoint(event, removal="r") for event in REMOVAL]),
-    ],
-    ids=["a write follows the release", "the tables were never saved"],
-)
-def test_a_neglected_duty_is_refused(manifest: str, lines: list[site.Line], tmp_path: Path) -> None:
-    assert site.refused_events(tmp_path, manifest, lines)
+def test_a_removal_after_a_save_that_published_nothing_is_refused(tmp_path: Path) -> None:
+    assert site.refused_events(tmp_path, site.CHECKPOINT, [site.of_checkpoint(event, removal="r") for event in REMOVAL])

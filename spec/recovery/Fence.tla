@@ -84,12 +84,13 @@ Wait(p) ==
     /\ Become(p, [Of(p) EXCEPT !.hasWaited = TRUE])
     /\ UNCHANGED <<identity, remembered, holders, progress>>
 
-(* A fence that is being taken keeps the length of the former owner's leases. *)
+(* A fence that is being taken keeps the length of the former owner's leases. Nobody waits *)
+(* for a released fence, so a process gives up its lease before it releases the fence.     *)
 MayWrite(p, old, new) ==
     IF old.state \in {"missing", "released"} THEN new.state = "held"
     ELSE IF old.owner # new.owner THEN new.state = "taking" /\ new.lease_ms = old.lease_ms
     ELSE IF old.state = "taking" THEN new.state = "held" /\ Of(p).hasWaited
-    ELSE new.state = "released"
+    ELSE new.state = "released" /\ ~HasLease(p)
 
 (* The request has the condition that the fence is still as it was found. *)
 WriteFence(p, new) ==

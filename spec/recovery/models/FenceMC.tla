@@ -71,6 +71,11 @@ ReplacedSiteAdmitsNothing ==
     [][\A p \in Process : Replaces(fence.owner, SiteOf(p)) /\ BeginsToAdmit(p) =>
            MissFence(p) /\ p.disk \notin remembered]_vars
 
+(* A site with one process sends no write after its release. Further processes would keep their *)
+(* leases: see "A site can write to an origin that it has released" in docs/known-issues.md.    *)
+ReleaserSendsNothing ==
+    \A p \in Process : ~IsAttached /\ fence.owner = SiteOf(p) /\ p.cluster \notin Doubled => ~ENABLED SendWrite(p)
+
 THEOREM OneSiteWritesToAnOrigin ==
     MCSpec => ([]IsAttached => [](OneWriter /\ NoAcknowledgedWriteIsLost /\ EpochsAreUnique))
 THEOREM ASiteOpensWithItsRules == MCSpec => []ClosedUntilRestored

@@ -88,6 +88,11 @@ LIES: Final = {
     "learned before confirmed": (UPGRADE, [*STARTS, *LEARN, CONFIRM, *finalization("n1.1.4")], "EnterVersion"),
     "a node passes for the owner": (FENCE, [lease("own"), lease("other")], "ReadFence"),
     "an unread fence is replaced": (FENCE, [lease("own"), release("own", "unread")], "WriteFence"),
+    "a write follows the release": (
+        FENCE,
+        [lease("own"), release("own", "read"), of_fence("SendWrite", age_ms=1)],
+        "SendWrite",
+    ),
     "a needed chunk is left out": (
         CHECKPOINT,
         [READ, TAKE, of_checkpoint("CollectChunks", section=SECTION, chunks=[], garbage=[[1, "x"]])],
