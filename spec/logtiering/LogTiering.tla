@@ -18,8 +18,8 @@
 (*    or never.  Its sender may learn of that (Hold), or fence again.      *)
 (*  - Pages and their WAL.  By Recovery.tla, a crash leaves some state     *)
 (*    since the last checkpoint.                                           *)
-(*  - Parts of bodies.  They are entries, too; that a head's parts outlive *)
-(*    an expiry is left to the restore drill and the simulation.           *)
+(*  - The bytes of values.  An entry shows only whether it is a tombstone, *)
+(*    and which parts of bodies it names.  Parts are entries, too.         *)
 (*                                                                         *)
 (* The promises are at the end, and in LogTieringMC.tla.  The code is      *)
 (* impl/components/logtier, and manifest.toml replays its events with      *)
@@ -29,28 +29,32 @@ EXTENDS FiniteSets, Integers, Sequences, TLC
 
 CONSTANTS
     Node, Request, Term,
-    Key,        \* a set of strings
+    Key, Part,  \* sets of strings: all keys, and those that an entry may name
+    Write,      \* the ids that writers give their entries
     Number      \* the numbers of entries, and those of a term's runs
 
 VARIABLES
     log,        \* every entry that was appended; only those above `trimmed' can be fetched
     trimmed,
     lwm,        \* the low-water mark: entries up to it may be shipped
+    settings,   \* the set of the settings with which nodes have started
     stored,     \* the runs in the origin
     manifests,  \* every manifest that has landed; the origin has the last
     sent,       \* conditional writes of the manifest
     shipper,    \* [term -> what its holder has in memory]
     node,       \* [Node -> its hot tier, and the version of the manifest that it knows]
-    acked,      \* the highest sequence number that was acknowledged to a writer
-    request     \* [id of a read in progress -> the log's end when it began]
+    acked,      \* the acknowledgements of entries that are not in `log' yet
+    request     \* [id of a read in progress -> the sequence numbers that it accepts]
 
-logVars == <<log, trimmed, lwm>>
+logVars == <<log, trimmed, lwm, settings>>
 originVars == <<stored, manifests, sent, shipper>>
 clientVars == <<acked, request>>
 vars == <<logVars, originVars, node, clientVars>>
 
 Max(S) == IF S = {} THEN 0 ELSE CHOOSE x \in S : \A y \in S : y <= x
 Range(s) == {s[i] : i \in DOMAIN s}
+
+Entry == [key : Key, write : Write, isTombstone : BOOLEAN, parts : SUBSET Part]
 
 NoManifest == [version |-> 0, term |-> 0, floor |-> 0, runs |-> <<>>]
 ManifestAt(v) == IF v = 0 THEN NoManifest ELSE manifests[v]
@@ -60,11 +64,11 @@ Name(r) == <<r.term, r.number>>
 Known(n) == ManifestAt(node[n].known)
 
 (* Of the entries in S, the last one of key k up to `at'; 0 if none.       *)
-NewestIn(S, k, at) == Max({s \in S : s <= at /\ log[s] = k})
+NewestIn(S, k, at) == Max({s \in S : s <= at /\ log[s].key = k})
 Newest(k, at) == NewestIn(DOMAIN log, k, at)
 
 (* What the runs of a manifest hold.  Up to the floor, only the newest.    *)
-Archived(m) == {s \in UNION {r.first..r.last : r \in Range(m.runs) \cap stored} : s >= Newest(log[s], m.floor)}
+Archived(m) == {s \in UNION {r.first..r.last : r \in Range(m.runs) \cap stored} : s >= Newest(log[s].key, m.floor)}
 
 (* How a node reads: from its hot tier, or else through a manifest.        *)
 Found(n, m, k, at) ==
@@ -76,10 +80,10 @@ Empty == [applied |-> 0, durable |-> 0, purged |-> 0, hot |-> {}, known |-> 0]
 NotHeld == -1
 
 Init ==
-    /\ log = <<>> /\ trimmed = 0 /\ lwm = 0
+    /\ log = <<>> /\ trimmed = 0 /\ lwm = 0 /\ settings = {}
     /\ stored = {} /\ manifests = <<>> /\ sent = {} /\ shipper = <<>>
     /\ node = [n \in Node |-> Empty]
-    /\ acked = 0 /\ request = <<>>
+    /\ acked = {} /\ request = <<>>
 
 -----------------------------------------------------------------------------
 (* The log.                                                                *)
@@ -95,22 +99,34 @@ Blind == -1
 MayAppend(k, readAt, knownAbove) ==
     \/ readAt = Blind /\ IsPart(k)
     \/ /\ readAt \in knownAbove..Len(log)
-       /\ \A s \in (Max({readAt, knownAbove}) + 1)..Len(log) : log[s] # k
+       /\ \A s \in (Max({readAt, knownAbove}) + 1)..Len(log) : log[s].key # k
 
-AppendEntry(k, readAt, knownAbove) ==
-    /\ MayAppend(k, readAt, knownAbove)
-    /\ log' = Append(log, k)
-    /\ UNCHANGED <<trimmed, lwm, originVars, node, clientVars>>
+AppendEntry(entry, readAt, knownAbove) ==
+    LET due == {ack \in acked : ack.seq = Len(log) + 1} IN
+    /\ MayAppend(entry.key, readAt, knownAbove)
+    /\ \A ack \in due : ack.write = entry.write   \* see Acknowledge
+    /\ log' = Append(log, entry)
+    /\ acked' = acked \ due
+    /\ UNCHANGED <<trimmed, lwm, settings, originVars, node, request>>
 
-Release(s) ==
+(* A node starts.  All nodes agree on which of them are followers, and on  *)
+(* whether only the operator raises the LWM.                               *)
+Configure(followers, isManual) ==
+    /\ settings' = {[followers |-> followers, isManual |-> isManual]}
+    /\ settings \subseteq settings'
+    /\ UNCHANGED <<log, trimmed, lwm, originVars, node, clientVars>>
+
+(* The log is asked to raise the LWM.  What it replies does not count.     *)
+Release(s, byOperator) ==
     /\ s <= Len(log)
+    /\ ~byOperator => \E agreed \in settings : ~agreed.isManual
     /\ lwm' = Max({lwm, s})
-    /\ UNCHANGED <<log, trimmed, originVars, node, clientVars>>
+    /\ UNCHANGED <<log, trimmed, settings, originVars, node, clientVars>>
 
 Trim(n, s) ==
     /\ s <= Hwm(Known(n))   \* whatever the nodes have applied
     /\ trimmed' = Max({trimmed, s})
-    /\ UNCHANGED <<log, lwm, originVars, node, clientVars>>
+    /\ UNCHANGED <<log, lwm, settings, originVars, node, clientVars>>
 
 (* The log hands out no term twice, even after a restart.                  *)
 Elect(n, t) ==
@@ -228,7 +244,7 @@ Purge(n, s) ==
 (* The rehydration of one key, with its newest purged version.             *)
 Keep(n, s) ==
     /\ s \in 1..node[n].purged
-    /\ s = Newest(log[s], node[n].purged)
+    /\ s = Newest(log[s].key, node[n].purged)
     /\ Becomes(n, [node[n] EXCEPT !.hot = @ \cup {s}])
 
 Checkpoint(n) == Becomes(n, [node[n] EXCEPT !.durable = node[n].applied])
@@ -250,30 +266,51 @@ Rehydrate(n, s) ==
 -----------------------------------------------------------------------------
 (* Clients.                                                                *)
 
-Acknowledge(s) == acked' = Max({acked, s}) /\ UNCHANGED <<logVars, originVars, node, request>>
+(* Write w has the sequence number s.  A trace shows an entry only once a  *)
+(* node applies it, so the comparison may have to wait for AppendEntry.    *)
+Acknowledge(s, w) ==
+    /\ IF s <= Len(log) THEN s > 0 /\ log[s].write = w /\ UNCHANGED acked
+       ELSE acked' = acked \cup {[seq |-> s, write |-> w]}
+    /\ UNCHANGED <<logVars, originVars, node, request>>
 
-(* The node asks for the log's end.  A trace may have an acknowledgement   *)
-(* before its entry, which it logs only once a node applies it.            *)
-Begin(o) ==
-    /\ request' = (o :> Max({acked, Len(log)})) @@ request
+(* A client asks node n for the "present", for the "past" at sequence      *)
+(* number s, or for a "recent" state that is not older than s.             *)
+Begin(o, n, view, s) ==
+    LET end == Max({Len(log)} \cup {ack.seq : ack \in acked}) IN
+    /\ view = "recent" => \E agreed \in settings : n \in agreed.followers
+    /\ request' = (o :> [view |-> view, least |-> IF view = "present" THEN Max({s, end}) ELSE s]) @@ request
     /\ UNCHANGED <<logVars, originVars, node, acked>>
 
-GiveUp(o) ==
+End(o) ==
     /\ request' = [other \in DOMAIN request \ {o} |-> request[other]]
     /\ UNCHANGED <<logVars, originVars, node, acked>>
 
-(* The present of request o is sequence number s.                          *)
-Respond(o, s) ==
-    /\ s \in request[o]..Len(log)
-    /\ GiveUp(o)
+Accepts(o, s) ==
+    /\ o \in DOMAIN request
+    /\ s \in request[o].least..Len(log)
+    /\ request[o].view = "past" => s = request[o].least
 
-(* A read of key k at sequence number `at' returns the entry `found', or 0 *)
-(* for none.  An expiry also drops tombstones and unused parts, which are  *)
-(* not told from other entries here.                                       *)
-Read(k, at, found) ==
+(* Request o is decided on the state at sequence number s.                 *)
+Respond(o, s) == Accepts(o, s) /\ UNCHANGED vars
+
+(* An expiry drops tombstones, and the parts that no remaining entry       *)
+(* names.  An entry after `at' may name a later copy of the part.          *)
+IsNamed(part, at) == \E s \in 1..at : part \in log[s].parts /\ s >= Newest(log[s].key, Current.floor)
+
+MayBeDropped(s, at) ==
+    /\ s <= Current.floor
+    /\ IF IsPart(log[s].key) THEN ~IsNamed(log[s].key, at) ELSE log[s].isTombstone
+
+(* Key k has the entry `found' at sequence number `at', or 0 for none.     *)
+MayFind(k, at, found) ==
     /\ at <= Len(log)
-    /\ found = Newest(k, at) \/ (found = 0 /\ Newest(k, at) <= Current.floor)
-    /\ UNCHANGED vars
+    /\ found # Newest(k, at) => found = 0 /\ MayBeDropped(Newest(k, at), at)
+
+Read(o, k, at, found) == Accepts(o, at) /\ MayFind(k, at, found) /\ UNCHANGED vars
+
+(* A node reads for itself: a part, which never changes, or the basis of a *)
+(* write, which AppendEntry or Respond checks.                             *)
+Consult(k, at, found) == MayFind(k, at, found) /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
 Terms == DOMAIN shipper
@@ -281,8 +318,9 @@ Pending == UNION {shipper[t].pending : t \in Terms}
 Positions == 0..Len(log)
 
 LogNext ==
-    \/ \E k \in Key, readAt \in Blind..Len(log), knownAbove \in 0..trimmed : AppendEntry(k, readAt, knownAbove)
-    \/ \E s \in Positions : Release(s)
+    \/ \E entry \in Entry, readAt \in Blind..Len(log), knownAbove \in 0..trimmed : AppendEntry(entry, readAt, knownAbove)
+    \/ \E followers \in SUBSET Node, isManual \in BOOLEAN : Configure(followers, isManual)
+    \/ \E s \in Positions, byOperator \in BOOLEAN : Release(s, byOperator)
     \/ \E n \in Node, s \in Positions : Trim(n, s)
     \/ \E n \in Node, t \in Term : Elect(n, t)
 
@@ -303,11 +341,12 @@ NodeNext ==
         \/ Checkpoint(n) \/ LoseDisk(n)
 
 ClientNext ==
-    \/ \E s \in Number : Acknowledge(s)
-    \/ \E o \in Request : Begin(o)
-    \/ \E o \in DOMAIN request : GiveUp(o)
+    \/ \E s \in Number, w \in Write : Acknowledge(s, w)
+    \/ \E o \in Request, n \in Node, view \in {"present", "past", "recent"}, s \in {0} \cup Number : Begin(o, n, view, s)
+    \/ \E o \in DOMAIN request : End(o)
     \/ \E o \in DOMAIN request, s \in Positions : Respond(o, s)
-    \/ \E k \in Key, at \in Positions, found \in Positions : Read(k, at, found)
+    \/ \E k \in Key, at \in Positions, found \in Positions : Consult(k, at, found)
+    \/ \E o \in DOMAIN request, k \in Key, at \in Positions, found \in Positions : Read(o, k, at, found)
 
 Next == LogNext \/ ShipperNext \/ NodeNext \/ ClientNext
 

@@ -19,6 +19,7 @@ from impl.base import metrics
 from impl.base.environment import Clock
 from impl.base.errors import NotReady, OutcomeUnknown
 from impl.base.metrics import Distribution
+from impl.components.logtier import heads
 from impl.components.logtier.claim import Claim
 from impl.components.logtier.cold.reader import ColdTier
 from impl.components.logtier.errors import LogGap, LogUnavailable
@@ -235,7 +236,7 @@ class Applier:
             entry = _decoder.decode(payload)
             rows.append(LogRow(entry.key, seq, token, entry.value))
             if self._trace.is_on and seq > engine.state.applied:
-                self._trace.emit("Append", seq=seq, key=entry.key, read_at=entry.read_at)
+                self._trace.emit("Append", seq=seq, read_at=entry.read_at, **heads.traced(rows[-1]))
                 self._trace.emit("Apply", seq=seq)
         engine.apply(rows)
         self._meter.wal_write.add(self._clock.monotonic_s() - began_s)

@@ -60,6 +60,17 @@ def is_live(row: LogRow, named: Container[str]) -> bool:
     return bool(head.version_ids or head.index)
 
 
+def traced(row: LogRow) -> dict[str, object]:
+    """Return the fields of a row's `Entry` in LogTiering.tla. They are independent of `is_live`, which they check."""
+    head = None if row.key.startswith(PARTS_START) else head_in(row)
+    return {
+        "key": row.key,
+        "write": str(row.token),
+        "is_tombstone": head is not None and not (head.version_ids or head.index),
+        "parts": [key_of(part) for part in parts_of(head)],
+    }
+
+
 ERA: Final = 10**12
 """The step by which sequence numbers jump after the loss of a log.
 

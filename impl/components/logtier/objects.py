@@ -81,9 +81,12 @@ class LogObjects:
         self.tier = tier
         self._object_bytes_max = object_bytes_max
 
-    async def head(self, path: str, at: int) -> Head | None:
-        """Return the head (object metadata) that a path had at the sequence number `at`, or None if it had none."""
-        return heads.head_in(await self.tier.read(path, at))
+    async def head(self, path: str, at: int, request: str = "") -> Head | None:
+        """Return the head (object metadata) that a path had at the sequence number `at`, or None if it had none.
+
+        `request` is as for `LogTier.read`.
+        """
+        return heads.head_in(await self.tier.read(path, at, request))
 
     async def change(
         self, path: str, change: Change, confirm: Callable[[], Awaitable[None]] | None = None

@@ -112,8 +112,9 @@ class LogShipper:
         if not is_due and waiting_bytes < min(self._settings.segment_bytes, self._settings.bytes_max // 4):
             return False
         applied = await tier.now()  # which also proves that the log still has the history that is here
+        if self._settings.releases:
+            self._around.trace.emit("Release", seq=applied, by_operator=False)
         marks = await self._around.log.release(applied if self._settings.releases else 0)
-        self._around.trace.emit("Release", seq=marks.lwm)
         segments = await tier.hot.run(lambda engine: self._seal(engine, hwm, min(marks.lwm, engine.state.applied)))
         if segments:
             await self._upload(writer, segments)

@@ -1,7 +1,7 @@
 """The object stores of a node that keeps some paths in an ordered log, and all other paths in registers."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing
+from contextlib import AbstractContextManager, aclosing
 from typing import Protocol
 
 from msgspec.structs import replace
@@ -38,7 +38,8 @@ class LogStore:
         self._before_write = before_write
 
     async def head(self, path: str) -> Head | None:
-        return await self._log.objects.head(path, await self._point())
+        with self._request() as request:
+            return await self._log.objects.head(path, await self._point(), request)
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
         return self._log.objects.body(head, start, end)
@@ -47,7 +48,10 @@ class LogStore:
         prefix, limit, after, include_deleted, with_older, _ = query
         items: list[tuple[str, Head]] = []
         size_bytes = 0
-        async with aclosing(self._log.objects.heads(prefix, after, await self._point(), limit + 1)) as heads:
+        with self._request() as request:
+            at = await self._point()
+            self._log.tier.around.trace.emit("Respond", request=request, seq=at)
+        async with aclosing(self._log.objects.heads(prefix, after, at, limit + 1)) as heads:
             async for path, head in heads:
                 if is_shown(path) and (include_deleted or not head.deleted or (with_older and head.version_ids)):
                     if len(items) == limit or size_bytes > PAGE_BYTES_MAX:
@@ -96,6 +100,13 @@ class LogStore:
     def beside(self, registers: ObjectStore) -> ObjectStore:
         """Return a store that uses this one for the buckets in `log.buckets`, and `registers` for all other paths."""
         return RoutingStore(registers, self, self._log.tier.settings.decides)
+
+    def _request(self) -> AbstractContextManager[str]:
+        """Trace what the current request asks for, against which the replay checks the choice of `_point`."""
+        tier, view = self._log.tier, VIEWPOINT.get() or Viewpoint()
+        if view.at is not None:
+            return tier.request("past", view.at)
+        return tier.request("recent" if view.only_reads and self._log.is_follower else "present", view.at_least)
 
     async def _point(self) -> int:
         """Return the sequence number at which the current request reads, after applying the log up to that number."""

@@ -3,10 +3,10 @@
 import asyncio
 import sys
 import zlib
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final, Literal, TypeVar
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -35,6 +35,9 @@ FULL_RETRY_S: Final = 0.1
 WAIT_S: Final = 1.0
 """The longest time that a node waits for a new entry before it fetches from the log again."""
 T = TypeVar("T")
+
+View = Literal["present", "past", "recent"]
+"""The state that a reader asks for: the newest, that at a sequence number, or any that a follower has since then."""
 
 
 @dataclass(frozen=True)
@@ -102,22 +105,31 @@ class LogTier:
         self._appender = Appender(around.log, settings.bytes_max)
         self._key_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._appended = 0
+        around.trace.emit("Configure", followers=settings.followers, is_manual=not settings.releases)
+
+    @contextmanager
+    def request(self, view: View = "present", seq: int = 0) -> Iterator[str]:
+        """Trace what a reader asks for (`Begin` in LogTiering.tla), and yield the request's id for `read`.
+
+        `seq` is the lowest sequence number that the reader accepts. Enter the block before choosing the one to read at.
+        """
+        trace = self.around.trace
+        request = self.around.random.token() if trace.is_on else ""
+        trace.emit("Begin", request=request, view=view, seq=seq)
+        try:
+            yield request
+        finally:
+            trace.emit("End", request=request)
 
     async def now(self) -> int:
         """Catch up with the log, and return a sequence number that covers every write acknowledged before this call."""
-        trace = self.around.trace
-        request = self.around.random.token() if trace.is_on else ""
-        trace.emit("Begin", request=request)
-        try:
+        with self.request() as request:
             async with self._in_time():
                 await self.applier.catch_up()
             seq = self.hot.state.applied
             if seq < self.applier.caught_up:
                 raise NotReady("the hot tier is being rebuilt")
-        except BaseException:
-            trace.emit("GiveUp", request=request)
-            raise
-        trace.emit("Respond", request=request, seq=seq)
+            self.around.trace.emit("Respond", request=request, seq=seq)
         return seq
 
     async def at_least(self, seq: int, lag_s: float | None = None) -> int:
@@ -134,10 +146,10 @@ class LogTier:
             raise InvalidArgument(f"there is no sequence number {seq} yet; the log ends at {applied}")
         return applied
 
-    async def read(self, key: str, at: int) -> LogRow | None:
+    async def read(self, key: str, at: int, request: str = "") -> LogRow | None:
         """Return a key's newest version up to the sequence number `at`, or None if there is none.
 
-        This node must have applied `at` already; see `now` and `at_least`. The read is traced as the event `Read`.
+        This node must have applied `at` already; see `now` and `at_least`. A read for a client names its `request`.
         Raises HistoryExpired if the origin is needed and no longer has the history at `at`.
         """
         row, purged = await self._from_hot(at, lambda engine: engine.read(key, at))
@@ -148,7 +160,8 @@ class LogTier:
                 await self._keep([row], purged)
         else:
             self.meter.hot_reads += 1
-        self.around.trace.emit("Read", key=key, at=at, found=row.seq if row else 0)
+        event = "Read" if request else "Consult"
+        self.around.trace.emit(event, request=request, key=key, at=at, found=row.seq if row else 0)
         return row
 
     async def scan(self, prefix: str, after: str, at: int, limit: int) -> Scanned:
@@ -182,17 +195,19 @@ class LogTier:
         async with self._in_time():
             await turn.acquire()
         try:
-            for attempt in range(ATTEMPTS_MAX):
-                at = await self.now() if attempt else await self._guess()
-                try:
-                    value, response = decide(await self.read(key, at))
-                except HistoryExpired:
-                    continue
-                if value is None and attempt:  # a refusal on a guess does not count, as no log has checked it
-                    return at, response
-                if value is not None and (seq := await self._append(key, at, value)) != CONFLICT:
-                    return seq, response
-                await self.around.clock.sleep(attempt * BACKOFF_S * self.around.random.uniform())
+            with self.request() as request:
+                for attempt in range(ATTEMPTS_MAX):
+                    at = await self.now() if attempt else await self._guess()
+                    try:
+                        value, response = decide(await self.read(key, at))
+                    except HistoryExpired:
+                        continue
+                    if value is None and attempt:  # a refusal on a guess does not count, as no log has checked it
+                        self.around.trace.emit("Respond", request=request, seq=at)
+                        return at, response
+                    if value is not None and (seq := await self._append(key, at, value)) != CONFLICT:
+                        return seq, response
+                    await self.around.clock.sleep(attempt * BACKOFF_S * self.around.random.uniform())
         finally:
             turn.release()
         raise Overloaded(f"{key!r} is changing too often; slow down")
@@ -254,7 +269,7 @@ class LogTier:
         self.meter.appends["conflict" if seq == CONFLICT else "appended"] += 1
         if seq != CONFLICT:
             self._appended = max(self._appended, seq)
-            self.around.trace.emit("Acknowledge", seq=seq)
+            self.around.trace.emit("Acknowledge", seq=seq, write=str(token))
         return seq
 
     async def _scan(self, prefix: str, after: str, at: int, limit: int) -> tuple[Scanned, int]:

@@ -13,30 +13,45 @@ CONSTANTS LogMax, RunsMax, VersionMax
 
 VARIABLES
     basis,      \* for each entry, the version of its key on which its writer decided
+    promised,   \* every acknowledgement, as <<sequence number, write>>
     begun,      \* for LinearRegister: operation -> how many writes the key had when it began
     replies     \* operation -> the sequence number that its answer reflects
 
-all == <<vars, basis, begun, replies>>
+all == <<vars, basis, promised, begun, replies>>
 
 AnyKey == CHOOSE k \in Key : ~IsPart(k)
-Writes(k, s) == SelectSeq([i \in 1..s |-> i], LAMBDA i : log[i] = k)
+Writes(k, s) == SelectSeq([i \in 1..s |-> i], LAMBDA i : log[i].key = k)
 
 RecordBasis ==
     IF log' = log THEN UNCHANGED basis
-    ELSE \E k \in Key, readAt \in Blind..Len(log), knownAbove \in 0..trimmed :
-             AppendEntry(k, readAt, knownAbove) /\ basis' = Append(basis, Newest(k, readAt))
+    ELSE LET entry == log'[Len(log')] IN
+         \E readAt \in Blind..Len(log), knownAbove \in 0..trimmed :
+             AppendEntry(entry, readAt, knownAbove) /\ basis' = Append(basis, Newest(entry.key, readAt))
 
-(* A request that ends was given up, or has any of its possible responses. *)
+(* A step that changes nothing may be any of the possible responses.  Only *)
+(* followers and reads of the past are exempt from linearizability.        *)
+IsExempt(o) == request[o].view = "past" \/ (request[o].view = "recent" /\ \E agreed \in settings : agreed.followers # {})
+
 RecordReply ==
     \/ UNCHANGED replies
-    \/ \E o \in DOMAIN request, s \in Positions : Respond(o, s) /\ replies' = replies @@ (o :> s)
+    \/ \E o \in DOMAIN request, s \in Positions :
+           /\ ~IsExempt(o)
+           /\ Respond(o, s) \/ Read(o, AnyKey, s, Newest(AnyKey, s))
+           /\ replies' = replies @@ (o :> s)
+
+RecordPromise ==
+    \/ acked' \subseteq acked /\ UNCHANGED promised
+    \/ \E s \in Number, w \in Write : Acknowledge(s, w) /\ promised' = promised \cup {<<s, w>>}
 
 History ==
-    /\ RecordBasis /\ RecordReply
+    /\ RecordBasis /\ RecordReply /\ RecordPromise
     /\ begun' = begun @@ [o \in DOMAIN request' |-> Len(Writes(AnyKey, Len(log)))]
 
 -----------------------------------------------------------------------------
+Defaults == [followers |-> {}, isManual |-> FALSE]
+
 Bounded ==
+    /\ log # <<>> \/ Terms # {} => settings = {Defaults}
     /\ Len(log) <= LogMax /\ Len(manifests) <= VersionMax
     /\ \A t \in Terms : shipper[t].numbered <= RunsMax
     /\ \A m \in sent : m.version \in (Len(manifests) + 1)..VersionMax   \* no other request can land
@@ -44,15 +59,20 @@ Bounded ==
 IdleShippers == UNCHANGED <<shipper, lwm>> /\ sent' \subseteq sent
 NoTrim == UNCHANGED trimmed
 IdleNodes == UNCHANGED node
-IdleClients == UNCHANGED clientVars
+IdleClients == UNCHANGED <<clientVars, promised>>
+NoAcknowledgements == UNCHANGED promised
 
-NoHistory == basis = [s \in DOMAIN log |-> Newest(log[s], s - 1)] /\ begun = <<>> /\ replies = <<>>
+IsPlain(entry) == ~entry.isTombstone /\ entry.parts = {}
+OnlyPlainEntries == \A entry \in Range(log) : IsPlain(entry)
+OnlyPlainParts == \A entry \in Range(log) : IsPart(entry.key) => IsPlain(entry)
+
+NoHistory == basis = [s \in DOMAIN log |-> Newest(log[s].key, s - 1)] /\ promised = {} /\ begun = <<>> /\ replies = <<>>
 
 ColdSpec == Init /\ NoHistory /\ [][Next /\ History]_all
 
 Released(length) ==
-    /\ log \in [1..length -> Key] /\ log[1] = AnyKey /\ trimmed = 0 /\ lwm = length
-    /\ acked = 0 /\ request = <<>> /\ NoHistory
+    /\ log \in [1..length -> Entry] /\ log[1].key = AnyKey /\ trimmed = 0 /\ lwm = length
+    /\ settings = {Defaults} /\ acked = {} /\ request = <<>> /\ NoHistory
 
 (* The log is full, and nothing is shipped.                                *)
 ReleasedSpec ==
@@ -92,8 +112,19 @@ Linearizable == [][Linear!Next]_(Linear!linearVars)
 ReadsAreExact ==
     \A n \in Node, k \in Key : \A at \in Current.floor..node[n].applied : Found(n, Current, k, at) = Newest(k, at)
 
-NoLostUpdate == \A s \in DOMAIN log : ~IsPart(log[s]) => basis[s] = Newest(log[s], s - 1)
+NoLostUpdate == \A s \in DOMAIN log : ~IsPart(log[s].key) => basis[s] = Newest(log[s].key, s - 1)
 
+(* Whatever has expired, a read finds each object and the parts of its     *)
+(* body.                                                                   *)
+LiveDataIsFound ==
+    \A k \in {each \in Key : ~IsPart(each)}, at \in Current.floor..Len(log) :
+        LET s == Newest(k, at) IN
+        s > 0 /\ ~log[s].isTombstone => \A needed \in {k} \cup log[s].parts : Newest(needed, at) > 0 => ~MayFind(needed, at, 0)
+
+AcknowledgedIsLogged == \A ack \in promised : ack[1] \in DOMAIN log => log[ack[1]].write = ack[2]
+
+THEOREM NoExpiryDropsLiveData == ColdSpec \/ ReleasedSpec \/ ShippedSpec => []LiveDataIsFound
+THEOREM AWriteHasItsAcknowledgedSequenceNumber == ColdSpec \/ ReleasedSpec \/ ShippedSpec => []AcknowledgedIsLogged
 THEOREM OnlyWhatIsReleasedIsShipped == ColdSpec \/ ReleasedSpec \/ ShippedSpec => []HwmBelowLwm
 THEOREM TheOriginHasNoGapAndNoOverlap ==
     ColdSpec \/ ReleasedSpec \/ ShippedSpec => [](Chained /\ NamedIsStored /\ HwmOnlyRises)

@@ -13,10 +13,10 @@ MaySend(t) == Len(manifests) < VersionMax /\ \A m \in sent : m.term # t \/ shipp
 Lands == \E m \in sent : Manifest(m)
 
 Start(entries, released) ==
-    /\ log = entries /\ trimmed = 0 /\ lwm = released
+    /\ log = entries /\ trimmed = 0 /\ lwm = released /\ settings = {}
     /\ stored = {} /\ manifests = <<>> /\ sent = {} /\ shipper = <<>>
     /\ node = [n \in Node |-> Empty]
-    /\ acked = 0 /\ request = <<>>
+    /\ acked = {} /\ request = <<>>
 
 -----------------------------------------------------------------------------
 (* Shippers of several terms race, with late and lost answers.             *)
@@ -44,8 +44,8 @@ Shippers ==
            \/ Seals(t) \/ Proposes(t)
            \/ \E r \in stored : Collect(t, r.term, r.number)
 
-AnyKey == CHOOSE k \in Key : TRUE
-ShippersSpec == Start([s \in 1..(LogMax + 1) |-> AnyKey], LogMax) /\ [][Shippers]_vars
+AnyEntry == CHOOSE entry \in Entry : TRUE
+ShippersSpec == Start([s \in 1..(LogMax + 1) |-> AnyEntry], LogMax) /\ [][Shippers]_vars
 
 -----------------------------------------------------------------------------
 (* One shipper, whose origin fails for a while.                            *)
@@ -53,7 +53,7 @@ ShippersSpec == Start([s \in 1..(LogMax + 1) |-> AnyKey], LogMax) /\ [][Shippers
 Works ==
     \/ \E n \in Node : Elect(n, 1) \/ (node[n].known < Len(manifests) /\ Advance(n, Len(manifests)))
     \/ \E n \in Node : Trim(n, Hwm(Known(n))) /\ trimmed' > trimmed
-    \/ lwm < Len(log) /\ Release(Len(log))
+    \/ lwm < Len(log) /\ Release(Len(log), TRUE)
     \/ Lands
     \/ \E t \in Terms :
            \/ shipper[t].held = NotHeld /\ sent = {} /\ (Hold(t, Len(manifests)) \/ (manifests = <<>> /\ Fence(t, 0)))
@@ -66,7 +66,7 @@ Fails ==
     \/ \E r \in Pending : r.number < RunsMax /\ Drop(r)
     \/ \E t \in Terms : shipper[t].held = NotHeld /\ Len(manifests) < VersionMax /\ Fence(t, Len(manifests))
 
-Grows == Len(log) < LogMax /\ AppendEntry(AnyKey, Len(log), trimmed)
+Grows == Len(log) < LogMax /\ AppendEntry(AnyEntry, Len(log), trimmed)
 
 ProgressSpec == /\ Start(<<>>, 0) /\ [][Works \/ Fails \/ Grows]_vars
                 /\ WF_vars(Works)

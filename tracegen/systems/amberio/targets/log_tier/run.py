@@ -204,16 +204,20 @@ class _Run:
     async def _read(self, service: LogService) -> None:
         least_seq = self._model.acknowledged
         if service.is_follower and self._rng.random() < 0.5:
-            at = await service.tier.at_least(least_seq, service.tier.settings.follower_lag_s)
-            self._model.require(at >= least_seq, f"a follower answers at {at}, and was asked for {least_seq}")
+            with service.tier.request("recent", least_seq) as request:
+                at = await service.tier.at_least(least_seq, service.tier.settings.follower_lag_s)
+                self._model.require(at >= least_seq, f"a follower answers at {at}, and was asked for {least_seq}")
+                await self._compare(service, request, at)
         else:
-            self._observe(at := await service.tier.now(), least_seq)
-        await self._compare(service, at)
+            with service.tier.request() as request:
+                self._observe(at := await service.tier.now(), least_seq)
+                await self._compare(service, request, at)
 
     async def _read_past(self, service: LogService) -> None:
         at = self._rng.randint(max(0, self._model.manifest.floor - 5), self._model.acknowledged)
-        await service.tier.at_least(at)
-        await self._compare(service, at)
+        with service.tier.request("past", at) as request:
+            await service.tier.at_least(at)
+            await self._compare(service, request, at)
 
     async def _restore(self, service: LogService) -> None:
         """Restore a random path to a past state, and check that it had that state at some point during the call."""
@@ -236,9 +240,10 @@ class _Run:
     async def _read_back(self, service: LogService) -> None:
         report = await service.drill.run()
         self._model.require(not report.problems, f"the drill fails: {report.problems}")
-        await self._compare(service, await service.tier.now(), PATHS)
+        with service.tier.request() as request:
+            await self._compare(service, request, await service.tier.now(), PATHS)
 
-    async def _compare(self, service: LogService, at: int, paths: Sequence[str] = ()) -> None:
+    async def _compare(self, service: LogService, request: str, at: int, paths: Sequence[str] = ()) -> None:
         """Read and list at the sequence number `at`, and compare the results with the model.
 
         Data may be gone only if `at` is below the log's floor. Without `paths`, one random path is read.
@@ -246,7 +251,7 @@ class _Run:
         objects, expected = service.objects, self._model.objects(at)
         try:
             for path in paths or (self._rng.choice(PATHS),):
-                head = await objects.head(path, at)
+                head = await objects.head(path, at, request)
                 self._model.require(_versions(head) == _versions(expected.get(path)), f"{path} is wrong at {at}")
                 if head is not None and head.parts:
                     content = b"".join([piece async for piece in objects.body(head, 0, head.size_bytes)])

@@ -180,7 +180,7 @@ class LogTierCluster:
 
     async def release(self, seq: int) -> None:
         """Raise the log's low-water mark to `seq`, as an orchestrator would. A node must have applied that entry."""
-        SharedTrace(self.events.append, NODES[0]).emit("Release", seq=seq)
+        SharedTrace(self.events.append, NODES[0]).emit("Release", seq=seq, by_operator=True)
         await self.shared.outside(self.shared.log.release(seq))
 
     # -- faults of nodes, one at a time

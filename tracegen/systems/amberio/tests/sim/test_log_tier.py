@@ -1,5 +1,6 @@
 """The simulated log tier: the unmutated server passes, by its own checks and by TLC, which refuses mutants."""
 
+import json
 import re
 from pathlib import Path
 
@@ -10,10 +11,11 @@ from checker.verify import Options, verify
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants.process import call_with
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.checking import check_log
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.crash.log_engine import try_crashes
 from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
-from tracegen.systems.amberio.targets.log_tier.run import simulate
+from tracegen.systems.amberio.targets.log_tier.run import MANIFEST, simulate
 from tracegen.systems.amberio.targets.table import cases_of
 
 RECOVERY = Path(__file__).parents[5] / "spec/logtiering/recovery.toml"
@@ -56,3 +58,41 @@ def test_tlc_checks_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[st
     (tmp_path / "recovery.ndjson").write_bytes(call_with(mutants, trace_recoveries, 2))
     verdict = verify(tmp_path / "recovery.ndjson", Options(manifest=RECOVERY, jvms=1))
     assert verdict.status == status and (mutants or not verdict.replay.never_taken), verdict
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    "forged",
+    [
+        {"event": "Read", "request": "r", "key": "live", "at": 3, "found": 0},
+        {"event": "Read", "request": "r", "key": "live", "at": 1, "found": 0},
+        {"event": "Consult", "key": "/x/1", "at": 3, "found": 0},
+        {"event": "Acknowledge", "seq": 3, "write": "w2"},
+        {"event": "Release", "seq": 3, "by_operator": False},
+    ],
+    ids=["lost object", "old position", "lost part", "wrong number", "own release"],
+)
+def test_tlc_refuses_a_forged_event_after_an_expiry(forged: dict[str, object], tmp_path: Path) -> None:
+    entry = {"event": "Append", "read_at": 0, "is_tombstone": False, "parts": []}
+    shipped, base = ({"first": 1, "last": 3, "term": 1, "number": number} for number in (1, 2))
+
+    def committed(proposal: str, **manifest: object) -> list[dict[str, object]]:
+        return [{"event": event, "term": 1, **manifest} for event in (proposal, "Manifest", "Hold")]
+
+    events: list[dict[str, object]] = [
+        {"event": "Configure", "followers": [], "is_manual": True},
+        entry | {"seq": 1, "write": "w1", "key": "/x/1"},
+        entry | {"seq": 2, "write": "w2", "key": "live", "parts": ["/x/1"]},
+        entry | {"seq": 3, "write": "w3", "key": "deleted", "is_tombstone": True},
+        {"event": "Release", "seq": 3, "by_operator": True},
+        {"event": "Elect", "term": 1},
+        *({"event": event, "run": run} for run in (shipped, base) for event in ("Seal", "Upload")),
+        *committed("Fence", version=1, floor=0, runs=[]),
+        *committed("Propose", version=2, floor=0, runs=[shipped]),
+        *committed("Propose", version=3, floor=3, runs=[base]),
+        {"event": "Begin", "request": "r", "view": "present", "seq": 0},
+        {"event": "Read", "request": "r", "key": "deleted", "at": 3, "found": 0},
+        forged,
+    ]
+    (log := tmp_path / "log.ndjson").write_text("".join(json.dumps({"node": "n1"} | each) + "\n" for each in events))
+    assert [each.event and each.event.line for each in refusals_of(check_log(log, MANIFEST))] == [len(events)]
