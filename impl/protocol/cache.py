@@ -8,7 +8,8 @@ The origin orders all writes, so the cluster only has to ensure that no response
 few nodes are the replicas of the index, and a miss, a list and a write all take the same steps:
 
     Note      record each replica's generation
-    Ask       send the request to the origin
+    Dispatch  send the request to the origin
+    Ask       receive its response
     Publish   at a majority of the replicas, install the response for the keys whose generation is unchanged, and for
               the others keep only what the response does not contradict; in both cases, raise the generation
 
@@ -155,6 +156,11 @@ class Freshness(msgspec.Struct, frozen=True, array_like=True):
 
     max_age_s: float
     suspicion: Suspicion = Suspicion.NONE
+
+    @property
+    def may_be_stale(self) -> bool:
+        """Whether the reader accepts outdated entries, as in an outage, and must compare their age with the TTL."""
+        return self.suspicion is Suspicion.OBJECT
 
     def accepts(self, entry: Entry, now: Note) -> bool:
         """Return whether a replica in the state `now` may report an entry to this reader (spec: Read)."""

@@ -39,19 +39,20 @@
 (* The code is impl/protocol/cache.py and impl/origin/index, and           *)
 (* manifest.toml replays its events with these actions.                    *)
 (***************************************************************************)
-EXTENDS Naturals, FiniteSets, TLC
+EXTENDS Integers, FiniteSets, TLC
 
 CONSTANTS
     Node,
-    Object, Headers,                        \* the two parts of a State
-    Request, TermNumber, Generation, Time   \* sets of numbers
+    Object, Headers,                             \* the two parts of a State
+    Request, TermNumber, Generation, Time, Age   \* sets of numbers
 
 VARIABLES
+    ttl,        \* the TTL that the operator has given the bucket
     replicas,   \* [term -> the nodes that keep the index in that term]
     node,       \* [Node -> what it has of the key]
     request     \* [id -> a read of the index, or an exchange with the origin]
 
-vars == <<replicas, node, request>>
+vars == <<ttl, replicas, node, request>>
 
 Max(S) == CHOOSE x \in S : \A y \in S : y <= x
 Term == Max(DOMAIN replicas \cup {0})
@@ -71,22 +72,26 @@ NoResponse == [object |-> Unknown, headers |-> Unseen]
 (* neither evictions, nor which entry `onDisk' a power cut brings back.    *)
 Init ==
     /\ node = [n \in Node |-> [process |-> 1, generation |-> 0, entries |-> {}, onDisk |-> {}, pending |-> {}]]
-    /\ replicas = <<>> /\ request = <<>>
+    /\ ttl = 0 /\ replicas = <<>> /\ request = <<>>
 
 -----------------------------------------------------------------------------
+(* The operator sets the TTL, once.  Until then, no entry is fresh.        *)
+SetTtl(age) == ttl = 0 /\ ttl' = age /\ UNCHANGED <<replicas, node, request>>
+
 (* A new term begins.  Entries count only in their own term, because the   *)
 (* majorities of two terms need not overlap.  So any nodes will do, as     *)
 (* long as all requests use the same ones.                                 *)
 Reassign(t, nodes) ==
     /\ t \notin DOMAIN replicas
     /\ replicas' = replicas @@ (t :> nodes)
-    /\ UNCHANGED <<node, request>>
+    /\ UNCHANGED <<ttl, node, request>>
 
-Begin(r) ==
+(* The coordinator fixes the age below which the request accepts entries.  *)
+Begin(r, maxAge) ==
     /\ r \notin DOMAIN request
-    /\ request' = request @@ (r :> [oldest |-> Term, terms |-> {}, reports |-> {},
-                                    notes |-> <<>>, response |-> NoResponse, stored |-> {}])
-    /\ UNCHANGED <<replicas, node>>
+    /\ request' = request @@ (r :> [oldest |-> Term, terms |-> {}, maxAge |-> maxAge, reports |-> {},
+                                    notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse, stored |-> {}])
+    /\ UNCHANGED <<ttl, replicas, node>>
 
 (* A read of the register returns a term that was current at some time     *)
 (* since the request began, or since the origin responded.                 *)
@@ -94,51 +99,62 @@ Route(r, t) ==
     /\ r \in DOMAIN request /\ t \in DOMAIN replicas
     /\ t >= request[r].oldest
     /\ request' = [request EXCEPT ![r].terms = @ \cup {t}]
-    /\ UNCHANGED <<replicas, node>>
+    /\ UNCHANGED <<ttl, replicas, node>>
 
 Terms(r) == IF r \in DOMAIN request THEN request[r].terms ELSE {}
 
 -----------------------------------------------------------------------------
 Implies(known, state) == state.object = known.object /\ state.headers \in {known.headers, Unknown}
 
-(* A replica reports its entry.  `horizon' is its time less the reader's   *)
-(* TTL, or the beginning of time for a reader that accepts stale entries.  *)
+(* A replica reports its entry, if that was noted after `horizon'.         *)
 MayReport(n, t, state, horizon) ==
     \E entry \in node[n].entries :
         /\ Implies(entry.state, state)
         /\ entry.term = t
         /\ entry.at > horizon
 
-Read(r, n, t, state, horizon) ==
+Read(r, n, t, state, now) ==
     /\ t \in Terms(r)
-    /\ MayReport(n, t, state, horizon)
+    /\ MayReport(n, t, state, now - request[r].maxAge)
     /\ request' = [request EXCEPT ![r].reports = @ \cup {[node |-> n, term |-> t, state |-> state]}]
-    /\ UNCHANGED <<replicas, node>>
+    /\ UNCHANGED <<ttl, replicas, node>>
 
 MayAnswer(r, state) ==
     \E t \in Terms(r) :
         LET agreeing == {report \in request[r].reports : report.term = t /\ Implies(report.state, state)}
         IN  IsMajority({report.node : report \in agreeing}, t)
 
-(* A client is answered from the index.                                    *)
-Answer(r, state) == MayAnswer(r, state) /\ UNCHANGED vars
+(* A client is answered from the index.  Unless the answer is marked as    *)
+(* possibly stale, the request must have observed the TTL.                 *)
+MayAnswerAsFresh(r, state) == MayAnswer(r, state) /\ request[r].maxAge <= ttl
+
+Answer(r, state, mayBeStale) ==
+    /\ IF mayBeStale THEN MayAnswer(r, state) ELSE MayAnswerAsFresh(r, state)
+    /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
-(* A note that is taken after the origin has responded is of no use.       *)
+(* A note is of no use once the request is on its way to the origin.       *)
 (* If the call is delivered twice, the later note replaces the earlier.    *)
 Note(x, n, t, now) ==
     /\ x \in DOMAIN request
-    /\ IF request[x].response # NoResponse THEN UNCHANGED request
+    /\ IF request[x].isSent THEN UNCHANGED request
        ELSE /\ t \in Terms(x)
             /\ request' = [request EXCEPT ![x].notes = (n :>
                    [term |-> t, process |-> node[n].process, generation |-> node[n].generation, at |-> now]) @@ @]
-    /\ UNCHANGED <<replicas, node>>
+    /\ UNCHANGED <<ttl, replicas, node>>
 
-(* The coordinator must now route again, as a new term may have begun.     *)
+(* The request leaves for the origin, which may execute it from now on.    *)
+Dispatch(x) ==
+    /\ x \in DOMAIN request /\ ~request[x].isSent
+    /\ request' = [request EXCEPT ![x].isSent = TRUE]
+    /\ UNCHANGED <<ttl, replicas, node>>
+
+(* The response arrives.  The coordinator must now route again, as a new   *)
+(* term may have begun.                                                    *)
 Ask(x, response) ==
-    /\ x \in DOMAIN request /\ request[x].response = NoResponse
+    /\ x \in DOMAIN request /\ request[x].isSent /\ request[x].response = NoResponse
     /\ request' = [request EXCEPT ![x].response = response, ![x].oldest = Term, ![x].terms = {}]
-    /\ UNCHANGED <<replicas, node>>
+    /\ UNCHANGED <<ttl, replicas, node>>
 
 IsUnchanged(x, n) ==
     /\ n \in DOMAIN request[x].notes
@@ -159,7 +175,7 @@ Publish(x, n, installs) ==
     /\ x \in DOMAIN request /\ request[x].response # NoResponse
     /\ installs => MayInstall(x, n)
     /\ node' = [node EXCEPT ![n].generation = @ + 1, ![n].pending = @ \cup {[exchange |-> x, installs |-> installs]}]
-    /\ UNCHANGED <<replicas, request>>
+    /\ UNCHANGED <<ttl, replicas, request>>
 
 (* The parts of these entries that a response does not contradict.         *)
 Agreed(entries, response) ==
@@ -188,7 +204,7 @@ Store(x, n, isSynced) ==
                                        ![n].onDisk = IF isSynced THEN new ELSE @ \cup new]
     /\ MustSync(x, n) => isSynced
     /\ request' = [request EXCEPT ![x].stored = @ \cup {n}]
-    /\ UNCHANGED replicas
+    /\ UNCHANGED <<ttl, replicas>>
 
 (* May a client learn what the origin has said?  If the replicas' disks    *)
 (* fail, a term that began after the response does as well as a majority.  *)
@@ -203,7 +219,7 @@ Show(x) == MayShow(x) /\ UNCHANGED vars
 End(r) ==
     /\ \A n \in Node : \A update \in node[n].pending : update.exchange # r
     /\ request' = [other \in DOMAIN request \ {r} |-> request[other]]
-    /\ UNCHANGED <<replicas, node>>
+    /\ UNCHANGED <<ttl, replicas, node>>
 
 -----------------------------------------------------------------------------
 (* The entry is evicted, or the node stops tracking the key's generation.  *)
@@ -211,25 +227,27 @@ End(r) ==
 Drop(n, floor) ==
     /\ floor >= node[n].generation
     /\ \E left \in SUBSET node[n].entries : node' = [node EXCEPT ![n].generation = floor, ![n].entries = left]
-    /\ UNCHANGED <<replicas, request>>
+    /\ UNCHANGED <<ttl, replicas, request>>
 
 (* A kill or a power cut.  Entries stay valid, but notes do not.           *)
 Restart(n) ==
     /\ node' = [node EXCEPT ![n].process = @ + 1, ![n].generation = 0, ![n].entries = node[n].onDisk, ![n].pending = {}]
-    /\ UNCHANGED <<replicas, request>>
+    /\ UNCHANGED <<ttl, replicas, request>>
 
 -----------------------------------------------------------------------------
 Next ==
     \/ \E t \in TermNumber, nodes \in SUBSET Node : Reassign(t, nodes)
-    \/ \E r \in Request : Begin(r)
+    \/ \E age \in Age : SetTtl(age)
+    \/ \E r \in Request, maxAge \in Age : Begin(r, maxAge)
     \/ \E r \in DOMAIN request :
            \/ \E t \in TermNumber : Route(r, t)
-           \/ \E n \in Node, t \in TermNumber, state \in State, horizon \in Time : Read(r, n, t, state, horizon)
+           \/ \E n \in Node, t \in TermNumber, state \in State, now \in Time : Read(r, n, t, state, now)
            \/ \E n \in Node, t \in TermNumber, now \in Time : Note(r, n, t, now)
-           \/ \E state \in State : Answer(r, state) \/ Ask(r, state)
+           \/ \E state \in State, mayBeStale \in BOOLEAN : Answer(r, state, mayBeStale)
+           \/ \E state \in State : Ask(r, state)
            \/ \E n \in Node, installs \in BOOLEAN : Publish(r, n, installs)
            \/ \E n \in Node, isSynced \in BOOLEAN : Store(r, n, isSynced)
-           \/ Show(r) \/ End(r)
+           \/ Dispatch(r) \/ Show(r) \/ End(r)
     \/ \E n \in Node, floor \in Generation : Drop(n, floor)
     \/ \E n \in Node : Restart(n)
 

@@ -19,7 +19,7 @@ from impl.base.errors import NotReady
 from impl.origin.index.rechecks import RECHECKS_MAX
 from impl.origin.index.repairs import Repairs
 from impl.origin.index.terms import Terms
-from impl.origin.index.trace import UNKNOWN, UNSEEN, IndexTrace, states
+from impl.origin.index.trace import UNKNOWN, UNSEEN, IndexTrace, age_ms, states
 from impl.origin.pages.calls import (
     CacheCall,
     CacheCalls,
@@ -104,7 +104,7 @@ class Index:
                 headers.
             with_body: Whether to include the body of a small object, if one of the replicas that are asked has it.
         """
-        request, term = await self._begin(key.origin_id, [only(key.key)])
+        request, term = await self._begin(key.origin_id, [only(key.key)], freshness.max_age_s)
 
         def decide(responses: Sequence[Found | None]) -> Found | None:
             reports = [each for each in responses if each]
@@ -121,7 +121,9 @@ class Index:
         found = await self._read(term, partition_of(key.origin_id, key.key), call, Found | None, decide)
         if found and self._trace.is_on:
             parts = states(Observation.of_keys({key.key: found.description}).facts)
-            self._trace.emit_parts("Answer", key.origin_id, parts, request=request, is_list=False)
+            self._trace.emit_parts(
+                "Answer", key.origin_id, parts, request=request, is_list=False, may_be_stale=freshness.may_be_stale
+            )
         return found
 
     async def page(self, origin_id: str, query: PageQuery, freshness: Freshness) -> Page | None:
@@ -129,14 +131,16 @@ class Index:
 
         The query's limit must be positive. A full page has a `next_after` unless the rest is known to be empty.
         """
-        request, term = await self._begin(origin_id, [query.keys])
+        request, term = await self._begin(origin_id, [query.keys], freshness.max_age_s)
         freshness = replace(freshness, suspicion=max(freshness.suspicion, Suspicion.HEADERS))
         call, partition = ReadPage(origin_id, query, term.number, freshness, request), partition_of(origin_id, "")
         page = await self._read(term, partition, call, Scan, lambda scans: agreed_page(query, scans, term.majority))
         if page and self._trace.is_on:
             parts = states(page.observation(query).facts, UNKNOWN)
-            self._trace.emit_parts("Answer", origin_id, parts, request=request, is_list=True)
-        if page is None and query.is_grouped and freshness.suspicion is Suspicion.OBJECT:
+            self._trace.emit_parts(
+                "Answer", origin_id, parts, request=request, is_list=True, may_be_stale=freshness.may_be_stale
+            )
+        if page is None and query.is_grouped and freshness.may_be_stale:
             return await self._grouped_from_keys(origin_id, query, freshness)
         return page
 
@@ -147,6 +151,7 @@ class Index:
         notes = await self._calls.ask_most(dict.fromkeys(term.replicas, call), Note, term.majority)
         if len(notes) < term.majority:
             raise NotReady(_NO_MAJORITY)
+        self._trace.emit("Dispatch", origin_id, keys, request=request)
         return Exchange(request, origin_id, notes)
 
     async def observe_page(
@@ -245,8 +250,10 @@ class Index:
             if keys.next_after is None:
                 return page
 
-    async def _begin(self, origin_id: str, keys: Sequence[KeyRange]) -> tuple[str, Term]:
-        self._trace.emit("Begin", origin_id, keys, request=(request := self._trace.new_id()))
+    async def _begin(self, origin_id: str, keys: Sequence[KeyRange], max_age_s: float = 0) -> tuple[str, Term]:
+        self._trace.emit(
+            "Begin", origin_id, keys, request=(request := self._trace.new_id()), max_age_ms=age_ms(max_age_s)
+        )
         return request, self._routed(request, origin_id, keys, await self._terms.current())
 
     def _routed(self, request: str, origin_id: str, keys: Sequence[KeyRange], term: Term) -> Term:

@@ -17,7 +17,7 @@ from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
 from impl.origin.index.rechecks import doubtful_names
 from impl.origin.index.table import IndexTable, Scanner
-from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, horizon_ms, states
+from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, states, time_ms
 from impl.origin.pages.calls import Drop, FindDoubts, Found, Publish, Published, ReadEntry, ReadPage, Suspect, TakeNote
 from impl.protocol.cache import Entry, Fact, Generations, Note, Scan, age_s, cut
 from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_within, next_key, only, union
@@ -70,7 +70,7 @@ class IndexReplica:
         def scan(file: CacheFile) -> Scan:
             now = self._now(call.term)
             found, used = Scanner(IndexTable(file, call.origin_id), call.query, call.freshness, now).run()
-            fields = {"request": call.request, "term": call.term, "horizon_ms": horizon_ms(now, call.freshness)}
+            fields = {"request": call.request, "term": call.term, "at_ms": time_ms(now)}
             self._trace.emit_parts("Read", call.origin_id, states(used, UNKNOWN), **fields)
             return found
 
@@ -81,7 +81,9 @@ class IndexReplica:
 
         def note() -> Note:
             now = self._now(call.term)
-            self._trace.emit("Note", call.origin_id, call.keys, request=call.request, term=call.term, at_ms=now.wall_ms)
+            self._trace.emit(
+                "Note", call.origin_id, call.keys, request=call.request, term=call.term, at_ms=time_ms(now)
+            )
             return now
 
         return await self._store.on_thread(note)
@@ -158,7 +160,7 @@ class IndexReplica:
         if not call.freshness.accepts(own, now):
             return None
         if self._trace.is_on:
-            fields = {"request": call.request, "term": call.term, "horizon_ms": horizon_ms(now, call.freshness)}
+            fields = {"request": call.request, "term": call.term, "at_ms": time_ms(now)}
             self._trace.emit_parts("Read", call.key.origin_id, states([own]), **fields)
         return Found(own.description, age_s=age_s(own.note, now))
 

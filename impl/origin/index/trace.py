@@ -8,12 +8,13 @@ import msgspec
 import xxhash
 
 from impl.base.environment import Random
-from impl.protocol.cache import ABSENT, Description, Fact, Freshness, Note
+from impl.protocol.cache import ABSENT, Description, Fact, Note
 from impl.protocol.key_ranges import END, KeyRange, below, next_key, only
 from impl.tracing.tracer import SharedTrace
 
 UNKNOWN: Final = "*"
 UNSEEN: Final = "-"
+TLC_INT_MAX: Final = 2**31 - 1
 
 Part = tuple[KeyRange, dict[str, object]]
 """A range of keys that an event concerns, and the fields that the event has for these keys."""
@@ -57,9 +58,17 @@ def states(facts: Iterable[Fact], headers: str = "") -> Iterator[Part]:
             yield fact, _state(ABSENT, headers)
 
 
-def horizon_ms(now: Note, freshness: Freshness) -> int:
-    """Return the time after which a note must have been taken, by the wall clock, for a reader to accept its entry."""
-    return math.floor(max(now.wall_ms - 1000 * freshness.max_age_s, 0))
+def time_ms(note: Note) -> int:
+    """Return the wall-clock time of a note as an integer that TLC can hold.
+
+    The result wraps around every 24 days. The replay takes the entries from just before that moment for fresh.
+    """
+    return note.wall_ms % TLC_INT_MAX
+
+
+def age_ms(age_s: float) -> int:
+    """Return a limit on the age of entries, which may be infinite, as an integer that TLC can hold."""
+    return math.ceil(min(1000 * age_s, TLC_INT_MAX))
 
 
 def _state(description: Description | None, headers: str) -> dict[str, object]:

@@ -18,9 +18,9 @@ CONSTANTS
 VARIABLES
     current,    \* the number of the origin's version
     begun,      \* the ids that requests have had
-    asked,      \* [exchange -> the version that the origin had when it responded]
+    asked,      \* [exchange -> the version of its response; before that, the origin's when it was sent]
     shown,      \* the newest versions that clients had seen, at all and with headers, when a request last ended
-    required    \* [reader -> what clients had seen when it began]
+    required    \* [reader -> the time when it began, and what clients had seen by then]
 
 history == <<begun, asked, shown, required>>
 all == <<vars, current, history>>
@@ -40,16 +40,21 @@ Environment == current < Len(Versions) /\ current' = current + 1 /\ UNCHANGED <<
 
 Ongoing == DOMAIN request \cap DOMAIN request'
 Responded == {x \in DOMAIN request : request[x].response # NoResponse}
+Sent == {x \in DOMAIN request : request[x].isSent}
 
-OriginIsConsistent ==
-    \A x \in Responded' \ Responded :
-        /\ request'[x].response.object \in {Versions[current], Unknown}
-        /\ request'[x].response.headers \in {ToString(current), Unknown, Unseen}
+(* The versions since its request was sent that a new response describes.  *)
+Sources(x) ==
+    {v \in asked[x]..current : /\ request'[x].response.object \in {Versions[v], Unknown}
+                               /\ request'[x].response.headers \in {ToString(v), Unknown, Unseen}}
+
+OriginIsConsistent == \A x \in Responded' \ Responded : Sources(x) # {}
 
 ClocksAreRight ==
-    \A x \in Ongoing : \A n \in DOMAIN request'[x].notes :
-        LET isOld == n \in DOMAIN request[x].notes /\ request[x].notes[n] = request'[x].notes[n]
-        IN  ~isOld => request'[x].notes[n].at = TimeOf(current)
+    \A r \in Ongoing :
+        /\ \A n \in DOMAIN request'[r].notes :
+               LET isOld == n \in DOMAIN request[r].notes /\ request[r].notes[n] = request'[r].notes[n]
+               IN  ~isOld => request'[r].notes[n].at = TimeOf(current)
+        /\ \A new \in request'[r].reports \ request[r].reports : Read(r, new.node, new.term, new.state, TimeOf(current))
 
 (* A client cannot tell versions with one object apart, unless it gets     *)
 (* their headers.                                                          *)
@@ -68,26 +73,32 @@ Seen ==
          described |-> Max({shown.described} \cup {asked[x] : x \in withHeaders}
                            \cup UNION {Readable(r) : r \in DOMAIN required})]
 
+Dated(seen) == seen @@ [at |-> TimeOf(current)]
+
 History ==
     /\ begun' = begun \cup DOMAIN request'
-    /\ asked' = [x \in Responded' |-> IF x \in DOMAIN asked THEN asked[x] ELSE current]
-    /\ required' = [r \in Readers \cap DOMAIN request' |-> IF r \in DOMAIN required THEN required[r] ELSE Seen]
+    /\ asked' = [x \in Sent' |-> CASE x \notin Sent -> current
+                                   [] x \in Responded' \ Responded -> Max(Sources(x))
+                                   [] OTHER -> asked[x]]
+    /\ required' = [r \in Readers \cap DOMAIN request' |-> IF r \in DOMAIN required THEN required[r] ELSE Dated(Seen)]
     /\ shown' = IF Ongoing = DOMAIN request THEN shown ELSE Seen
 
 AnyNext == (Next /\ OriginIsConsistent /\ ClocksAreRight /\ UNCHANGED current /\ History) \/ Environment
 
 -----------------------------------------------------------------------------
 Bounded ==
+    /\ begun # {} => ttl > 0
     /\ Cardinality(DOMAIN request) <= ConcurrentMax
     /\ \A n \in Node : node[n].generation <= GenerationMax /\ node[n].process <= ProcessMax
     /\ \A r \in DOMAIN request :
-           IF r \in Readers THEN DOMAIN request[r].notes = {} /\ r \notin Responded ELSE request[r].reports = {}
+           IF r \in Readers THEN DOMAIN request[r].notes = {} /\ r \notin Sent
+           ELSE request[r].reports = {} /\ request[r].maxAge = Min(Age)
 
 IdsAreConsecutive == DOMAIN request' \ DOMAIN request \subseteq {Cardinality(begun) + 1}
 
 StartsAt(version) ==
     /\ current = version /\ begun = DOMAIN request /\ asked = <<>>
-    /\ shown = [listed |-> 1, described |-> 1] /\ required = [r \in Readers \cap begun |-> shown]
+    /\ shown = [listed |-> 1, described |-> 1] /\ required = [r \in Readers \cap begun |-> Dated(shown)]
 
 ColdSpec == Init /\ StartsAt(1) /\ [][AnyNext]_all
 
@@ -98,15 +109,15 @@ Warm(t) ==
 
 (* All nodes have the first version, which the origin has replaced.        *)
 WarmSpec ==
-    /\ replicas = <<Node>> /\ node = [n \in Node |-> Warm(1)] /\ request = <<>>
+    /\ ttl = 1 /\ replicas = <<Node>> /\ node = [n \in Node |-> Warm(1)] /\ request = <<>>
     /\ StartsAt(2) /\ [][AnyNext]_all
 
 (* Likewise, but the index has moved from n1 to n2, and two requests from  *)
 (* the first term are still in progress.                                   *)
 MovedSpec ==
-    /\ replicas = <<{"n1"}, {"n2"}>> /\ node = [n1 |-> Warm(1), n2 |-> Warm(2)]
-    /\ request = [r \in 1..2 |-> [oldest |-> 1, terms |-> {1}, reports |-> {},
-                                  notes |-> <<>>, response |-> NoResponse, stored |-> {}]]
+    /\ ttl = 1 /\ replicas = <<{"n1"}, {"n2"}>> /\ node = [n1 |-> Warm(1), n2 |-> Warm(2)]
+    /\ request = [r \in 1..2 |-> [oldest |-> 1, terms |-> {1}, maxAge |-> 1, reports |-> {},
+                                  notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse, stored |-> {}]]
     /\ StartsAt(2) /\ [][AnyNext]_all
 
 -----------------------------------------------------------------------------
@@ -124,6 +135,13 @@ WithinHorizon ==
     \A n \in Node, t \in DOMAIN replicas, old \in 1..(current - 1), horizon \in Time :
         MayReport(n, t, Listed(old), horizon) => \E v \in 1..current : Listed(v) = Listed(old) /\ TimeOf(v) > horizon
 
+(* The origin still had the object of an unmarked answer less than the TTL *)
+(* before the request began.                                               *)
+FreshUnlessMarked ==
+    \A r \in DOMAIN required, old \in 1..(current - 1) :
+        MayAnswerAsFresh(r, Listed(old)) => \E v \in 1..current : Listed(v) = Listed(old) /\ TimeOf(v) > required[r].at - ttl
+
+THEOREM NoStepsLeadToAnUnmarkedStaleAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []FreshUnlessMarked
 THEOREM NoStepsLeadToAnOlderAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []NeverOlder
 THEOREM NoStepsLeadToAnExpiredReport == ColdSpec \/ WarmSpec \/ MovedSpec => []WithinHorizon
 THEOREM NoPowerCutBringsBackAnotherObject == ColdSpec \/ WarmSpec \/ MovedSpec => []OneObjectOnDisk

@@ -29,6 +29,7 @@ VARIABLES
 ghosts == <<origin, now, client, shown, spent>>
 
 Text == STRING
+Forever == EventsMax + 1
 Min(S) == CHOOSE x \in S : \A y \in S : x <= y
 Described(v) == [object |-> origin[v].etag, headers |-> ToString(v)]
 Listed(v) == [object |-> origin[v].etag, headers |-> Unknown]
@@ -51,7 +52,7 @@ ReplicasOf(r) == UNION {replicas[t] : t \in Terms(r)}
 Start(kind) ==
     LET r == Min((1..ConcurrentMax) \ DOMAIN client) IN
     /\ spent.requests < RequestsMax /\ Cardinality(DOMAIN client) < ConcurrentMax
-    /\ Begin(r)
+    /\ Begin(r, IF ServesStale THEN Forever ELSE Ttl)
     /\ client' = client @@ (r :> ([kind |-> kind, isAnswered |-> FALSE] @@
                                   IF kind = "hit" THEN [at |-> now, version |-> Len(origin), shown |-> shown]
                                   ELSE [version |-> 0, expected |-> origin[shown.listed].etag]))
@@ -60,13 +61,13 @@ Start(kind) ==
 
 AtReplica(r) ==
     /\ \E t \in Terms(r), n \in ReplicasOf(r) \ {report.node : report \in request[r].reports} :
-           \E entry \in node[n].entries : Read(r, n, t, entry.state, IF ServesStale THEN -1 ELSE now - Ttl)
+           \E entry \in node[n].entries : Read(r, n, t, entry.state, now)
     /\ UNCHANGED ghosts
 
-TakeNote(x) ==
+NoteOrDispatch(x) ==
     LET missing == ReplicasOf(x) \ DOMAIN request[x].notes IN
-    /\ client[x].version = 0 /\ missing # {}
-    /\ \E t \in Terms(x) : Note(x, CHOOSE n \in missing : TRUE, t, now)
+    /\ ~request[x].isSent
+    /\ \E t \in Terms(x) : IF missing = {} THEN Dispatch(x) ELSE Note(x, CHOOSE n \in missing : TRUE, t, now)
 
 AtOrigin(x) ==
     /\ CASE client[x].kind = "swap" -> Current.object = client[x].expected /\ Write(client[x].expected)
@@ -122,9 +123,9 @@ Forget(r) ==
 (* promises more, and an early route is only more out of date.  A replica  *)
 (* does nothing else between Publish and Store.                            *)
 Urgent ==
-    \/ /\ \/ Reassign(1, CHOOSE nodes \in ReplicaSets : TRUE)
+    \/ /\ \/ IF ttl # Ttl THEN SetTtl(Ttl) ELSE Reassign(1, CHOOSE nodes \in ReplicaSets : TRUE)
           \/ \E r \in DOMAIN request, t \in DOMAIN replicas : Terms(r) = {} /\ Route(r, t)
-          \/ \E x \in Exchanges : TakeNote(x) \/ \E n \in Node : Store(x, n, MustSync(x, n))
+          \/ \E x \in Exchanges : NoteOrDispatch(x) \/ \E n \in Node : Store(x, n, MustSync(x, n))
        /\ UNCHANGED ghosts
     \/ \E r \in DOMAIN client : Respond(r)
     \/ \E x \in Exchanges : ReplicasOf(x) \subseteq request[x].stored /\ Forget(x)

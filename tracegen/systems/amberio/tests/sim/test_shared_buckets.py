@@ -50,6 +50,7 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
         ('"installs":false', '"installs":true', "Publish"),
         ('(?m)^.*"event":"Store".*\n', "", "Show"),
         ('(?m)^.*"event":"Read".*\n', "", "Answer"),
+        ('"max_age_ms":500', '"max_age_ms":5000', "Answer"),
     ],
 )
 def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, action: str, tmp_path: Path) -> None:
@@ -76,10 +77,12 @@ def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: P
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize(("term", "refused"), [(1, []), (2, ["Publish"])])
-def test_tlc_refuses_an_entry_for_a_term_that_has_ended(term: int, refused: list[str], tmp_path: Path) -> None:
+@pytest.mark.parametrize(("term", "sent_after", "refused"), [(1, 3, []), (2, 3, ["Publish"]), (1, 2, ["Publish"])])
+def test_tlc_refuses_an_entry_whose_term_has_ended_or_whose_note_is_late(
+    term: int, sent_after: int, refused: list[str], tmp_path: Path
+) -> None:
     events: list[dict[str, object]] = [
-        {"event": "Begin"},
+        {"event": "Begin", "max_age_ms": 0},
         {"event": "Route", "term": 1, "replicas": ["n1"]},
         {"event": "Note", "term": 1, "at_ms": 1},
         {"event": "Ask", "object": "a", "headers": "*"},
@@ -88,6 +91,7 @@ def test_tlc_refuses_an_entry_for_a_term_that_has_ended(term: int, refused: list
         {"event": "Store"},
         {"event": "Show"},
     ]
+    events.insert(sent_after, {"event": "Dispatch"})
     log = RunPaths(tmp_path).cache_trace
     log.write_text("".join(json.dumps({"node": "n1", "key": "k", "request": "r"} | each) + "\n" for each in events))
     verdict = check_log(log, "spec/cache/manifest.toml")
