@@ -318,7 +318,8 @@ Pending == UNION {shipper[t].pending : t \in Terms}
 Positions == 0..Len(log)
 
 LogNext ==
-    \/ \E entry \in Entry, readAt \in Blind..Len(log), knownAbove \in 0..trimmed : AppendEntry(entry, readAt, knownAbove)
+    \/ \E entry \in Entry, readAt \in Blind..Len(log), knownAbove \in 0..trimmed :
+           AppendEntry(entry, readAt, knownAbove)
     \/ \E followers \in SUBSET Node, isManual \in BOOLEAN : Configure(followers, isManual)
     \/ \E s \in Positions, byOperator \in BOOLEAN : Release(s, byOperator)
     \/ \E n \in Node, s \in Positions : Trim(n, s)
@@ -342,7 +343,8 @@ NodeNext ==
 
 ClientNext ==
     \/ \E s \in Number, w \in Write : Acknowledge(s, w)
-    \/ \E o \in Request, n \in Node, view \in {"present", "past", "recent"}, s \in {0} \cup Number : Begin(o, n, view, s)
+    \/ \E o \in Request, n \in Node, view \in {"present", "past", "recent"}, s \in {0} \cup Number :
+           Begin(o, n, view, s)
     \/ \E o \in DOMAIN request : End(o)
     \/ \E o \in DOMAIN request, s \in Positions : Respond(o, s)
     \/ \E k \in Key, at \in Positions, found \in Positions : Consult(k, at, found)

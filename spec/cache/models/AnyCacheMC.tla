@@ -139,7 +139,8 @@ WithinHorizon ==
 (* before the request began.                                               *)
 FreshUnlessMarked ==
     \A r \in DOMAIN required, old \in 1..(current - 1) :
-        MayAnswerAsFresh(r, Listed(old)) => \E v \in 1..current : Listed(v) = Listed(old) /\ TimeOf(v) > required[r].at - ttl
+        MayAnswerAsFresh(r, Listed(old)) =>
+            \E v \in 1..current : Listed(v) = Listed(old) /\ TimeOf(v) > required[r].at - ttl
 
 THEOREM NoStepsLeadToAnUnmarkedStaleAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []FreshUnlessMarked
 THEOREM NoStepsLeadToAnOlderAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []NeverOlder

@@ -30,7 +30,8 @@ RecordBasis ==
 
 (* A step that changes nothing may be any of the possible responses.  Only *)
 (* followers and reads of the past are exempt from linearizability.        *)
-IsExempt(o) == request[o].view = "past" \/ (request[o].view = "recent" /\ \E agreed \in settings : agreed.followers # {})
+IsExempt(o) ==
+    request[o].view = "past" \/ (request[o].view = "recent" /\ \E agreed \in settings : agreed.followers # {})
 
 RecordReply ==
     \/ UNCHANGED replies
@@ -119,7 +120,8 @@ NoLostUpdate == \A s \in DOMAIN log : ~IsPart(log[s].key) => basis[s] = Newest(l
 LiveDataIsFound ==
     \A k \in {each \in Key : ~IsPart(each)}, at \in Current.floor..Len(log) :
         LET s == Newest(k, at) IN
-        s > 0 /\ ~log[s].isTombstone => \A needed \in {k} \cup log[s].parts : Newest(needed, at) > 0 => ~MayFind(needed, at, 0)
+        s > 0 /\ ~log[s].isTombstone =>
+            \A needed \in {k} \cup log[s].parts : Newest(needed, at) > 0 => ~MayFind(needed, at, 0)
 
 AcknowledgedIsLogged == \A ack \in promised : ack[1] \in DOMAIN log => log[ack[1]].write = ack[2]
 

@@ -86,7 +86,7 @@ def test_tlc_refuses_a_forged_event_after_an_expiry(forged: dict[str, object], t
         entry | {"seq": 3, "write": "w3", "key": "deleted", "is_tombstone": True},
         {"event": "Release", "seq": 3, "by_operator": True},
         {"event": "Elect", "term": 1},
-        *({"event": event, "run": run} for run in (shipped, base) for event in ("Seal", "Upload")),
+        *(dict[str, object](event=event, run=run) for run in (shipped, base) for event in ("Seal", "Upload")),
         *committed("Fence", version=1, floor=0, runs=[]),
         *committed("Propose", version=2, floor=0, runs=[shipped]),
         *committed("Propose", version=3, floor=3, runs=[base]),
