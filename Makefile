@@ -118,8 +118,7 @@ reach: .venv/.ready  ## the operations, pairs of features and statements that ge
 	$(BIN)/python -m ci.reach --jobs $(JOBS)
 
 weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a model must notice (10 minutes of CPU)
-	$(BIN)/python -m integration.traces.corpus runs/corpus
-	$(BIN)/checker weaken runs/corpus --jobs $(JOBS)
+	$(BIN)/python -m integration.traces.corpus $(JOBS)
 
 ##@ Real clients and containers
 

@@ -42,7 +42,8 @@ nav:
           - Test your own system under faults: verify/systems.md
           - Check a history without a spec: verify/histories.md
           - Write traces from your program: verify/emitters.md
-          - Run and audit an existing trace module: verify/trace-modules.md
+          - Run an existing trace module: verify/trace-modules.md
+          - Audit a manifest or a trace module: verify/audit.md
           - Model-check a spec: verify/tlc.md
           - Test an application on S3: verify/applications.md
           - Test an S3 store: verify/s3-conformance.md

@@ -27,19 +27,14 @@ EXIT_CODES: Final = {
         "could not check",
     ),
     "tlc": ExitCodes("done", "", "the download failed, a checksum is wrong, or this TLC does not start"),
-    "weaken": ExitCodes(
-        "each weaker condition is noticed, or explained",
-        "one is not: add a trace or a model that notices it",
-        "could not check",
+    "audit": ExitCodes(
+        "there is no gap without a waiver",
+        "there are gaps: the output names them",
+        "could not check: a run is not accepted, or a gap is undecided",
     ),
     "explore": ExitCodes(
         "no invariant is violated",
         "one is: the output has the behaviour that violates it",
-        "could not check",
-    ),
-    "conditions": ExitCodes(
-        "every part of every condition was evaluated",
-        "some never were: they are listed, and need a trace that reaches them",
         "could not check",
     ),
 }
@@ -60,8 +55,7 @@ GROUPS: Final[Groups] = {
         "tlc": "checker.cli.tlc:tlc_command",
     },
     "Measure the evidence": {
-        "conditions": "checker.cli.conditions:conditions_command",
-        "weaken": "checker.cli.weaken:weaken_command",
+        "audit": "checker.cli.audit:audit_command",
         "explore": "checker.cli.explore:explore_command",
     },
 }

@@ -1,9 +1,12 @@
 """The options that several commands share. Each has the same name and meaning everywhere."""
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
 
 import typer
+
+from checker.errors import CannotCheck
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON and nothing else.")]
 Verbose = Annotated[
@@ -46,3 +49,34 @@ ManifestFile = Annotated[
         show_default="the run's, or that in ./spec",
     ),
 ]
+TraceModuleFile = Annotated[
+    Path | None,
+    typer.Option(metavar="FILE", help="Check each log with this TLA+ trace module, instead of with a manifest."),
+]
+ModuleConfig = Annotated[
+    Path | None,
+    typer.Option(metavar="FILE", help="Use this TLC configuration.", show_default="the trace module's .cfg"),
+]
+SetAside = Annotated[
+    list[str] | None,
+    typer.Option(metavar="NAME", help="Do not require this formula of the trace module. May be repeated."),
+]
+FirstPath = Annotated[
+    bool,
+    typer.Option("--first-path", help="Stop at the trace module's first behaviour that consumes the log."),
+]
+Position = Annotated[
+    str | None,
+    typer.Option(
+        metavar="VARIABLE",
+        help="Take the number of the trace module's next event from this variable or expression.",
+        show_default="the one that indexes the log",
+    ),
+]
+
+
+def refuse_options(options: Mapping[str, object], why: str) -> None:
+    """Raise CannotCheck if any of these options was given."""
+    for name, value in options.items():
+        if value is not None:
+            raise CannotCheck(f"--{name} {why}; see --help")

@@ -1,13 +1,26 @@
 """`checker verify`: checks one run, prints the verdict, and writes the reports."""
 
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
 
 import typer
 from msgspec.structs import replace
 
-from checker.cli.options import AsJson, Libraries, ManifestFile, Strict, Timeout, TlcJar, Verbose
+from checker.cli.options import (
+    AsJson,
+    FirstPath,
+    Libraries,
+    ManifestFile,
+    ModuleConfig,
+    Position,
+    SetAside,
+    Strict,
+    Timeout,
+    TlcJar,
+    TraceModuleFile,
+    Verbose,
+    refuse_options,
+)
 from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.report import REPORT_FILE, as_junit, echo_verdict, rechecked_folder, write_reports
@@ -24,43 +37,11 @@ def verify_command(
         list[Path], typer.Argument(metavar="PATH", help="A run directory, the trace folders of all nodes, or logs.")
     ],
     manifest: ManifestFile = None,
-    trace_module: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="Check each log with this TLA+ trace module, instead of with a manifest."),
-    ] = None,
-    config: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="Use this TLC configuration.", show_default="the trace module's .cfg"),
-    ] = None,
-    set_aside: Annotated[
-        list[str] | None,
-        typer.Option(metavar="NAME", help="Do not require this formula of the trace module. May be repeated."),
-    ] = None,
-    first_path: Annotated[
-        bool,
-        typer.Option("--first-path", help="Stop at the trace module's first behaviour that consumes the log."),
-    ] = False,
-    position: Annotated[
-        str | None,
-        typer.Option(
-            metavar="VARIABLE",
-            help="Take the number of the trace module's next event from this variable or expression.",
-            show_default="the one that indexes the log",
-        ),
-    ] = None,
-    audit: Annotated[bool, typer.Option("--audit", help="Also report what the trace module does not check.")] = False,
-    next_name: Annotated[
-        str | None,
-        typer.Option(
-            "--next",
-            metavar="NAME",
-            help="In an audit, compare steps with this relation.",
-            show_default="that of Spec, or Next",
-        ),
-    ] = None,
-    waivers: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="In an audit, accept the gaps that this TOML file lists.")
-    ] = None,
+    trace_module: TraceModuleFile = None,
+    config: ModuleConfig = None,
+    set_aside: SetAside = None,
+    first_path: FirstPath = False,
+    position: Position = None,
     out: Annotated[
         Path | None,
         typer.Option(
@@ -131,8 +112,7 @@ def verify_command(
     Trace folders have no history of clients, so only their traces are checked. Nothing is written into them; give --out
     for a report.
 
-    With --trace-module, the arguments are JSON logs, and an existing module that reads such a log runs unchanged. Add
-    --audit to find the fields and events that the module never checks, and the steps that its spec does not allow.
+    With --trace-module, the arguments are JSON logs, and an existing module that reads such a log runs unchanged.
 
     With --cluster, a big trace is divided among the workers of a Dask cluster. Start `dask scheduler`, and `dask worker
     ADDRESS` on each machine, all with the same Amberio and with `distributed` installed. Each thread of a worker runs
@@ -140,7 +120,7 @@ def verify_command(
 
     Example: checker verify runs/latest
              checker verify n1/traces n2/traces n3/traces --out report
-             checker verify --trace-module Trace.tla a.ndjson b.ndjson --audit
+             checker verify --trace-module Trace.tla a.ndjson b.ndjson
              checker verify runs/big --cluster tcp://10.0.0.5:8786
     """
     run, more_dirs, search_path = directories[0], tuple(directories[1:]), tuple(libraries or ())
@@ -149,17 +129,13 @@ def verify_command(
     )
     if trace_module:
         of_runs = {"manifest": manifest, "seed-order": seed_order, "cluster": cluster, "since-ms": since_ms}
-        _refuse({**of_runs, "checkpoint": checkpoint, "resume": resume}, "does not apply to --trace-module")
+        refuse_options({**of_runs, "checkpoint": checkpoint, "resume": resume}, "does not apply to --trace-module")
     else:
-        _refuse({"set-aside": set_aside or None, "first-path": first_path or None}, "needs --trace-module")
-        _refuse({"config": config, "position": position, "audit": audit or None}, "needs --trace-module")
-    if not audit:
-        _refuse({"next": next_name, "waivers": waivers}, "needs --audit")
+        refuse_options({"set-aside": set_aside or None, "first-path": first_path or None}, "needs --trace-module")
+        refuse_options({"config": config, "position": position}, "needs --trace-module")
     with Progress("verify") as progress:
         if trace_module:
-            wanted = ModuleOptions(
-                trace_module, config, position, audit, next_name, waivers, set_aside or (), first_path
-            )
+            wanted = ModuleOptions(trace_module, config, position, None, set_aside or (), first_path)
             verdict = verify_logs(directories, wanted, options, progress.notify)
         else:
             verdict = verify(run, options, progress.notify)
@@ -188,10 +164,3 @@ def verify_command(
     else:
         echo_verdict(verdict, is_verbose=is_verbose)
     raise typer.Exit(verdict.scope.exit_code(exit_code, is_strict))
-
-
-def _refuse(options: Mapping[str, object], why: str) -> None:
-    """Raise CannotCheck if any of these options was given."""
-    for name, value in options.items():
-        if value is not None:
-            raise CannotCheck(f"--{name} {why}; see `checker verify --help`")

@@ -14,12 +14,13 @@ survivor, but can never hide one.
 """
 
 import re
+import shutil
 import tempfile
 import threading
 import tomllib
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import replace
 from itertools import accumulate
 from pathlib import Path
 from typing import Final
@@ -27,11 +28,10 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.modelcheck.model import BoundedModel
-from checker.modelcheck.weakenings import Weakening, switched, weakened
+from checker.modelcheck.model import BoundedModel, find_models, module_folders
+from checker.modelcheck.weakenings import Weakening, switched, weakened, weakenings
 from checker.replay.driver import driver_of, source_of
 from checker.replay.trace_data import data_module
-from checker.scope import Scope
 from checker.tla import tla_source, tlc
 from checker.tla.libraries import module_texts, write_modules
 from checker.tla.tlc_config import sections
@@ -56,6 +56,7 @@ MODEL_STATES_MAX: Final = 20_000
 """The default limit on the states of a model to try. Each surviving weakening costs a full search of each model."""
 
 NO_VERDICT: Final = "no verdict: "
+TIMEOUT_S: Final = 300.0
 HEAP_MB: Final = 2048
 SWITCH: Final = "weakened"
 SWITCH_MODULE: Final = "WeakenedSwitch"
@@ -123,15 +124,13 @@ class WeakeningReport(msgspec.Struct, frozen=True):
 
     results: list[WeakeningResult]
     problems: list[str]
-    scope: Scope
 
     @property
-    def killed(self) -> int:
-        return sum(one.killed for one in self.results)
-
-    @property
-    def exit_code(self) -> int:
-        return 1 if self.problems else 0
+    def text(self) -> str:
+        """A line for each weakening and for each problem, followed by the totals."""
+        lines = [f"{one.name}: {one.corpus or one.models or 'SURVIVES'}" for one in self.results]
+        total = f"{sum(one.killed for one in self.results)} of {len(self.results)} weakenings were noticed"
+        return "\n".join([*lines, *self.problems, total])
 
 
 # -- reading ----------------------------------------------------------------------------------------------------------
@@ -461,54 +460,47 @@ def _operators(tool: tlc.Tool, model: BoundedModel) -> set[tuple[str, str]]:
 # -- checking ----------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class Oracles:
-    """The trace corpora and bounded models that may detect the removal of a condition from a spec.
-
-    The models normally check only the weakenings that no corpus has detected. If `each` is true, they check all
-    weakenings. `jobs` is the number of TLCs that run at once.
-    """
-
-    corpora: Sequence[Corpus]
-    models: ModelOracle
-    each: bool
-    jobs: int
-
-    def check(self, weakenings: Sequence[Weakening], seen: Callable[[WeakeningResult], None]) -> list[WeakeningResult]:
-        """Try each weakened spec on the traces and then on the models, and return the results in the given order.
-
-        `seen` is called with each result as soon as it is complete.
-        """
-        results = [WeakeningResult(weakening.name) for weakening in weakenings]
-        with ThreadPoolExecutor(self.jobs) as pool:
-            try:
-                for corpus in self.corpora:
-                    left = [number for number, one in enumerate(results) if not one.corpus]
-                    noticed = corpus.check([weakenings[number] for number in left], pool)
-                    for number, finding in zip(left, noticed, strict=True):
-                        results[number].corpus = finding
-                waiting = [number for number, one in enumerate(results) if self.each or not one.killed]
-                for number, one in enumerate(results):
-                    if number not in waiting:
-                        seen(one)
-                found = pool.map(self.models.check, [weakenings[number] for number in waiting])
-                for number, (finding, undecided) in zip(waiting, found, strict=True):
-                    results[number].models, results[number].undecided = finding, undecided
-                    seen(results[number])
-            except BaseException:
-                pool.shutdown(wait=False, cancel_futures=True)
-                tlc.stop_all()
-                raise
-        return results
-
-
-def report(
-    results: Sequence[WeakeningResult],
-    weakenings: Sequence[Weakening],
-    survivors: Iterable[Survivor],
-    scope: Scope,
+def weaken(
+    manifest: Manifest,
+    run: Path,
+    only: Sequence[str] = (),
     *,
-    whole: bool,
+    jobs: int = 1,
+    model_states_max: int = MODEL_STATES_MAX,
+) -> WeakeningReport:
+    """Try each weakened spec on a run's valid and corrupted traces and, if they notice nothing, on the models.
+
+    Args:
+        only: Texts of which a weakening's name must contain one. If there are none, all weakenings are tried.
+        jobs: The number of TLCs that run at once.
+
+    Raises:
+        CannotCheck: The manifest has no hand-written trace module, or the unchanged spec fails.
+    """
+    tool = tlc.locate()
+    with tempfile.TemporaryDirectory(prefix="weaken-") as scratch, ThreadPoolExecutor(jobs) as pool:
+        spec = _snapshot(manifest, Path(scratch))
+        chosen = [one for one in weakenings(spec) if not only or any(text in one.name for text in only)]
+        every = find_models(spec.name, spec.modules) if any(spec.modules.glob("*MC.*.cfg")) else []
+        models = ModelOracle(tool, [each for each in every if (each.states or 0) <= model_states_max], TIMEOUT_S)
+
+        def result(one: Weakening, finding: str) -> WeakeningResult:
+            return WeakeningResult(one.name, finding, *(("", "") if finding else models.check(one)))
+
+        results = list(pool.map(result, chosen, Corpus(tool, spec, run, TIMEOUT_S).check(chosen, pool)))
+    return _report(results, chosen, read_survivors(manifest.path.parent / "survivors.toml"), whole=not only)
+
+
+def _snapshot(manifest: Manifest, folder: Path) -> Manifest:
+    """Return a manifest that uses copies of its modules in `folder`, so that edits do not affect a long run."""
+    write_modules(module_texts((*manifest.search_path, *module_folders(manifest.modules))), folder)
+    for config in manifest.modules.rglob("*.cfg"):
+        shutil.copy(config, folder)
+    return replace(manifest, modules=folder)
+
+
+def _report(
+    results: Sequence[WeakeningResult], tried: Sequence[Weakening], survivors: Iterable[Survivor], *, whole: bool
 ) -> WeakeningReport:
     """Return a report that compares the results of weakening a spec with the explanations in survivors.toml.
 
@@ -519,7 +511,7 @@ def report(
     problems = []
     explained: set[str] = set()
     for survivor in survivors:
-        names = [weakening.name for weakening in weakenings if survivor.is_of(weakening)]
+        names = [weakening.name for weakening in tried if survivor.is_of(weakening)]
         explained.update(names)
         if not names and whole:
             problems.append(
@@ -536,4 +528,4 @@ def report(
     killed = sum(one.killed for one in results)
     if whole and killed < KILLED_SHARE_MIN * len(results):
         problems.append(f"only {killed} of {len(results)} are noticed; it must be {KILLED_SHARE_MIN:.0%}")
-    return WeakeningReport(list(results), problems, scope)
+    return WeakeningReport(list(results), problems)

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from checker.replay.conditions import applied_action, operators
+from checker.errors import CannotCheck
 from checker.replay.driver import source_of
 from checker.tla import expression as ex
 from checker.tla import tla_source
-from checker.tla.expression import Expression
+from checker.tla.expression import Definition, Expression
 from checker.tla.libraries import without_comments
 from checker.tla.tla_source import one_line
 from checker.trace.manifest import Manifest
@@ -59,7 +59,7 @@ def weakenings(manifest: Manifest) -> list[Weakening]:
     source = source_of(manifest)
     return [
         Weakening(operator.name, source.text(conjunct), part, instead, weak, operator.module, _lines(conjunct))
-        for operator in operators(manifest, source)
+        for operator in _operators(manifest, source)
         for conjunct in operator.conjuncts
         for part, instead, weak in _ways(conjunct, source)
     ]
@@ -99,7 +99,7 @@ def _ways(conjunct: Expression, source: tla_source.Source) -> Iterator[tuple[str
         if not (assigned := conjunct.operands[0].operands[0]).operands:
             instead = f"UNCHANGED {source.text(assigned)}"
             yield source.text(conjunct), instead, instead
-    elif not conjunct.has_prime and applied_action(conjunct, source) is None:
+    elif not conjunct.has_prime and _applied_action(conjunct, source) is None:
         for part in (conjunct, *parts(conjunct)):
             assert conjunct.span and part.span
             text, whole, own = source.texts[part.span.module], source.offsets(conjunct.span), source.offsets(part.span)
@@ -123,3 +123,39 @@ def _replace(lines: list[str], place: range, new: str) -> None:
     lines[place.start] = head[: head.index(_AND) + len(_AND)] + f" {new}\n"
     for number in place[1:]:
         lines[number] = "\n"
+
+
+def _operators(manifest: Manifest, source: tla_source.Source) -> list[Definition]:
+    """Return the TLA+ operators that replay a manifest's events, and the actions that they call, without duplicates.
+
+    Raises CannotCheck if the manifest has no hand-written trace module, or if one of the operators is not a flat list
+    of conjuncts.
+    """
+    if manifest.spec is not None:
+        raise CannotCheck(f"{manifest.path}: has [spec], but weakening needs a trace_module written by hand")
+    found: dict[str, Definition] = {}
+    waiting = [kind.replay for kind in manifest.kinds.values()]
+    for name in waiting:
+        operator = source.definitions.get(name)
+        if operator is None or not _is_flat_list(operator, source):
+            raise CannotCheck(
+                f"{manifest.modules / manifest.trace_module}.tla: {name} is not a flat list of conjuncts, so its "
+                "conditions cannot be weakened one by one"
+            )
+        found[name] = operator
+        for conjunct in operator.conjuncts:
+            action = _applied_action(conjunct, source)
+            if action is not None and action.name not in waiting:
+                waiting.append(action.name)
+    return list(found.values())
+
+
+def _applied_action(conjunct: Expression, source: tla_source.Source) -> Definition | None:
+    """Return the action's definition if a conjunct is a single call of an action, and otherwise None."""
+    operator = source.definitions.get(conjunct.operator) if conjunct.operands else None
+    return operator if operator is not None and operator.body.has_prime else None
+
+
+def _is_flat_list(operator: Definition, source: tla_source.Source) -> bool:
+    """Return whether a definition is a conjunction that is laid out with bullets, so that it can be edited by lines."""
+    return bool(operator.conjuncts) and "!" not in operator.name and source.text(operator.body).startswith("/\\")

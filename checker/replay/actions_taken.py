@@ -47,7 +47,7 @@ def actions_taken(replay: Replay) -> dict[str, bool | None]:
     source = replay.driver.source
     occurs = {kind: bool(row[ALL]) for kind, row in replay.coverage.table().items()}
     actions = [each for relation in _relations(replay) for each in named_actions(source, relation)]
-    own = _own_specification(source, config)
+    own = own_specification(source, config)
     if not actions or own is None or own.next is None:
         return dict(occurs)
     names = frozenset(each.name for each in actions)
@@ -78,7 +78,7 @@ def _relations(replay: Replay) -> Iterator[Expression]:
     return filter(None, (temporal.specification(source, source.named(name)).next for name in names or ["Spec"]))
 
 
-def _own_specification(source: Source, config: str) -> temporal.Specification | None:
+def own_specification(source: Source, config: str) -> temporal.Specification | None:
     """Return the initial predicate and the next-state relation of the trace module."""
     init, step, whole = ("".join(tlc_config.names(config, each)) for each in ("INIT", "NEXT", "SPECIFICATION"))
     if whole:

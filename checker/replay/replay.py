@@ -468,19 +468,6 @@ class Replay:
             yield self._pack(segment, events_max)
             events_max -= len(segment.indices)
 
-    def try_traces(self, packed: Sequence[PackedTrace], timeout_s: float) -> dict[int, bool]:
-        """Replay traces in one run of TLC, and return whether each was accepted, by its index in `packed`.
-
-        If TLC stops at an error or a violation, the result has only the trace that caused it, as not accepted. The
-        result is empty if that trace is unknown, as after a timeout.
-        """
-        outcome, _ = self.run_beside(packed, "TraceVariants", "", "", timeout_s)
-        if outcome.exit_code == 0 and outcome.finished:
-            reached = _reached(outcome)
-            return {place: place + 1 in reached for place in range(len(packed))}
-        number, _ = _position(_last_state(outcome))
-        return {number - 1: False} if number else {}
-
     def run_beside(
         self,
         packed: Sequence[PackedTrace],

@@ -27,14 +27,14 @@ def test_a_spec_is_ours_only_if_all_its_files_come_with_amberio(tmp_path: Path) 
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("command", ["verify", "conditions", "explore", "weaken --only UNCHANGED --sample 1", "model"])
+@pytest.mark.parametrize("command", ["verify", "audit", "explore", "model"])
 def test_a_provisional_result_exits_with_2_if_the_command_is_strict(lock: LockRun, command: str) -> None:
     lock.turns(1)
     (module := lock.manifest.with_name("Still.tla")).write_text(STILL)
     module.with_suffix(".cfg").write_text("INIT Init NEXT Next")
     lock.manifest.write_text(f'explore = "Still"\n{lock.manifest.read_text()}')
     subject = [str(module)] if command == "model" else [str(lock.write()), "--manifest", str(lock.manifest)]
-    result = CliRunner().invoke(app, [*command.split(), *subject, "--strict"])
+    result = CliRunner().invoke(app, [command, *subject, "--strict"])
     assert result.exit_code == 2 and result.stdout.endswith(f"({PROVISIONAL})\n"), result.output
 
 

@@ -56,16 +56,6 @@ SHORT_STATES_MAX = 100_000
 _SHORT_RUN: Final = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:CompileThresholdScaling=5")
 
 
-COUNTING: Final = ("-coverage", "10000")
-"""The options that make TLC count how often it evaluates each expression.
-
-TLC reports the counts at the end, and at the given interval in minutes.
-"""
-
-Place = tuple[str, int, int]
-"""A position in a spec, as (module name, line, column). Lines and columns count from 1."""
-
-
 @dataclass(frozen=True, slots=True)
 class Tool:
     """A TLC jar and the Java that runs it on this machine. Use `locate` to get one.
@@ -205,7 +195,6 @@ class TlcResult:
             the time limit.
         collision: TLC's estimate of the probability that two states had the same fingerprint.
         behaviour: The text of each state of the counterexample.
-        evaluated: The start of each expression that was evaluated, if TLC ran with the options COUNTING.
         log: TLC's own messages. For a state of a counterexample, the log has only the step that led to it.
     """
 
@@ -219,7 +208,6 @@ class TlcResult:
     collision: str | None
     behaviour: list[str] = field(default_factory=list)
     timed_out: bool = False
-    evaluated: frozenset[Place] = frozenset()
     log: list[str] = field(default_factory=list)
     release: Release = UNKNOWN_RELEASE
 
@@ -228,6 +216,11 @@ class TlcResult:
         """TLC's message if it stopped at a false ASSUME, a false POSTCONDITION or a failed Assert. Otherwise None."""
         found = _FALSE_FORMULA.search(self.error or "")
         return " ".join(found[0].split()) if found else None
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether TLC was killed, or ran out of time or memory. Such a failure says nothing about its input."""
+        return self.timed_out or self.exit_code < 0 or bool(_EXHAUSTED.search(self.error or ""))
 
     @property
     def finished(self) -> bool:
@@ -492,7 +485,7 @@ _START = re.compile(r"^@!@!@STARTMSG (\d+):(\d+) @!@!@$")
 _END = re.compile(r"^@!@!@ENDMSG (\d+) @!@!@$")
 _NESTED_START = re.compile(r"@!@!@STARTMSG \d+:\d+ @!@!@")
 _COUNTS = re.compile(r"([\d,]+) states generated.*?, ([\d,]+) distinct states found")
-_EVALUATED = re.compile(r"^ *\|*line (\d+), col (\d+) to line \d+, col \d+ of module (\w+): [1-9]")
+_EXHAUSTED = re.compile(r"out ?of ?memory|heap space|StackOverflow", re.IGNORECASE)
 _VIOLATED = re.compile(r"(?:Invariant|Action property|Property) (.+?) is (?:violated|false)")
 _FALSE_FORMULA = re.compile(r"(Assumption|Postcondition) .* is false|The first argument of Assert evaluated .*\n.*")
 _COLLISION = re.compile(r"calculated \(optimistic\):\s+val = (\S+)")
@@ -519,11 +512,8 @@ def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
     errors: list[str] = []
     collision: str | None = None
     behaviour: list[str] = []
-    evaluated: set[Place] = set()
     for code, severity, text in messages:
-        if place := _EVALUATED.match(text):
-            evaluated.add((place[3], int(place[1]), int(place[2])))
-        elif severity == _STATE:
+        if severity == _STATE:
             behaviour.append(text)
         elif severity not in (_ERROR, _BUG) and (counted := counts(text)):  # an error may quote a log
             generated, distinct = counted
@@ -554,13 +544,12 @@ def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
         error="\n".join(errors) or None,
         collision=collision,
         behaviour=behaviour,
-        evaluated=frozenset(evaluated),
         log=_log(messages),
     )
 
 
 def _log(messages: list[tuple[int, int, str]]) -> list[str]:
-    """Return TLC's messages without the values of states, coverage counts and progress reports.
+    """Return TLC's messages without the values of states and without progress reports.
 
     The last progress report is kept if TLC was stopped before it printed its final counts.
     """
@@ -569,7 +558,7 @@ def _log(messages: list[tuple[int, int, str]]) -> list[str]:
     return [
         text.partition("\n")[0] if severity == _STATE else text
         for number, (code, severity, text) in enumerate(messages)
-        if (code != _PROGRESS or number == last) and not _EVALUATED.match(text)
+        if code != _PROGRESS or number == last
     ]
 
 

@@ -279,7 +279,7 @@ class Manifest:
         branching: Whether a trace may fit several behaviours of the spec.
         is_depth_first: Whether TLC looks for only one of those behaviours, instead of following them all.
         vary_fields: Whether an accepted run is replayed with altered values, to find fields without effect
-            (checker/replay/variation.py).
+            (checker/audit/unconstrained.py).
         tlc_jar: The jar whose parser reads the modules, or None for the default.
         also: The manifests of other specs that check the same traces.
         assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.
@@ -416,9 +416,10 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def in_folder(specs: Path) -> list[Path]:
     """Return the sorted paths of the manifests in a directory of specs: `*.toml` and `*/manifest.toml`.
 
-    The files mutants.toml and survivors.toml are left out.
+    The files mutants.toml, survivors.toml, waivers.toml and *.waivers.toml are left out.
     """
-    beside = (path for path in specs.glob("*.toml") if path.stem not in ("mutants", "survivors"))
+    others = ("mutants", "survivors", "waivers")
+    beside = (path for path in specs.glob("*.toml") if path.stem.rpartition(".")[2] not in others)
     return sorted((*beside, *specs.glob("*/manifest.toml")))
 
 

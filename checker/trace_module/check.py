@@ -1,8 +1,8 @@
-"""Checks logs with a trace module, audits the module if that is asked for, and returns one verdict."""
+"""Checks logs with a trace module, and returns one verdict."""
 
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
@@ -15,11 +15,10 @@ from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.scope import Detail, Scope, counted
 from checker.tla import tlc
-from checker.trace_module.audit import AUDIT, Audit, read_waivers
 from checker.trace_module.coverage import actions_taken
 from checker.trace_module.inputs import LEVEL
 from checker.trace_module.log import Log, placeholder_fields, read_log
-from checker.trace_module.module import TraceModule, read_module, spec_formulas
+from checker.trace_module.module import TraceModule, read_module
 from checker.trace_module.refusal import explain
 from checker.trace_module.search import Outcome, search
 from checker.verdict import TRACE, Check, ReplayDetails, Verdict
@@ -33,24 +32,36 @@ _COMPOSITION: Final = "-Dtlc2.tool.impl.Tool.cdot=true"
 
 @dataclass(frozen=True)
 class ModuleOptions:
-    """The settings for a trace module. `checker verify --help` describes the options with the same names."""
+    """The settings for a trace module. `checker audit --help` describes the options with the same names."""
 
     trace_module: Path
     config: Path | None = None
     position: str | None = None
-    audit: bool = False
     next: str | None = None
-    waivers: Path | None = None
     set_aside: Sequence[str] = ()
     first_path: bool = False
 
 
+@dataclass(frozen=True)
+class Accepted:
+    """The logs that a module has accepted, each with the outcome of its search, and `SpecScope.actions` for them."""
+
+    module: TraceModule
+    logs: Sequence[tuple[Log, Outcome]]
+    actions: dict[str, bool | None]
+
+
 def verify_logs(
-    files: Sequence[Path], wanted: ModuleOptions, options: Options, notify: Notify = lambda stage: None
+    files: Sequence[Path],
+    wanted: ModuleOptions,
+    options: Options,
+    notify: Notify = lambda stage: None,
+    audit: Callable[[Accepted, Executor], Check] | None = None,
 ) -> Verdict:
     """Check each log as a separate trace, and return the verdict. Errors go into its `reasons`.
 
-    Of `options`, only `tlc_jar`, `libraries`, `jvms` and `timeout_s` apply.
+    Of `options`, only `tlc_jar`, `libraries`, `jvms` and `timeout_s` apply. If all logs are accepted, `audit` makes a
+    further check, with the pool that runs TLC.
     """
     began_s, run = time.monotonic(), str(files[0]) if len(files) == 1 else counted(len(files), "log")
     with ThreadPoolExecutor(options.jvms or os.cpu_count()) as pool:
@@ -60,7 +71,8 @@ def verify_logs(
             module = read_module(
                 tool, wanted.trace_module, wanted.config, wanted.position, options.libraries, wanted.set_aside
             )
-            checks, actions = _checks(module, files, wanted, pool, options.timeout_s, notify)
+            check, accepted = _check_logs(module, files, wanted, pool, options.timeout_s, notify)
+            checks = [check, audit(accepted, pool)] if audit and check.status == "accepted" else [check]
         except CannotCheck as error:
             return Verdict(run=run, checks=[Check(TRACE, reasons=[str(error)], promise=_PROMISE)])
         except BaseException:
@@ -71,24 +83,21 @@ def verify_logs(
         run=run,
         checks=checks,
         about={"next event": f"{module.events}[{module.position}]".replace(LEVEL, 'TLCGet("level")')},
-        notes=[] if wanted.audit else ["the trace module decides what is compared; --audit shows what it leaves out"],
+        notes=[] if audit else ["the trace module decides what is compared; `checker audit` shows what it leaves out"],
         replay=ReplayDetails(spec=module.name, traces=len(files), canary=None),
-        scope=Scope([tool.release], [msgspec.structs.replace(module.scope, actions=actions)]),
+        scope=Scope([tool.release], [msgspec.structs.replace(module.scope, actions=accepted.actions)]),
         stages={"total": round(time.monotonic() - began_s, 2)},
     )
 
 
-def _checks(
+def _check_logs(
     module: TraceModule,
     files: Sequence[Path],
     wanted: ModuleOptions,
     pool: Executor,
     timeout_s: float | None,
     notify: Notify,
-) -> tuple[list[Check], dict[str, bool | None]]:
-    """Return the checks, and `SpecScope.actions`."""
-    waivers = read_waivers(wanted.waivers) if wanted.waivers else {}
-    spec = spec_formulas(module, wanted.next) if wanted.audit else None
+) -> tuple[Check, Accepted]:
     total, accepted = Check(TRACE, promise=_PROMISE), []
     if wanted.first_path and module.is_exhaustive:
         module = replace(module, is_exhaustive=False)
@@ -109,13 +118,9 @@ def _checks(
     actions: dict[str, bool | None] = {}
     if total.status == "accepted":
         notify("counting the spec's actions")
-        actions, notes = actions_taken(module, accepted, pool)
+        actions, notes = actions_taken(module, accepted, pool, wanted.next)
         total.notes.extend(notes)
-    if spec is None:
-        return [total], actions
-    if total.status != "accepted":
-        return [total, Check(AUDIT, reasons=["an audit needs logs that the module accepts"])], actions
-    return [total, Audit(module, accepted, spec, waivers, pool, timeout_s, notify).run()], actions
+    return total, Accepted(module, accepted, actions)
 
 
 def _check_log(module: TraceModule, timeout_s: float | None, file: Path) -> tuple[Check, tuple[Log, Outcome] | None]:

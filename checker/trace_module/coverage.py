@@ -22,11 +22,11 @@ GRACE_S: Final = 30.0
 
 
 def actions_taken(
-    module: TraceModule, accepted: Sequence[tuple[Log, Outcome]], pool: Executor
+    module: TraceModule, accepted: Sequence[tuple[Log, Outcome]], pool: Executor, next_name: str | None
 ) -> tuple[dict[str, bool | None], list[str]]:
     """Return `SpecScope.actions` for one accepted behaviour of each log, and a note if the count is incomplete."""
     try:
-        relation = spec_formulas(module, None).next
+        relation = spec_formulas(module, next_name).next
         assert relation is not None
         actions = list(_tests(module, relation))
     except CannotCheck:

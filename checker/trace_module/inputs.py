@@ -129,9 +129,9 @@ class Inputs:
         self.has_lines = of_log[0].has_lines
         """Whether a log has one record on each line, instead of being one JSON document."""
         self._log_arguments = {canonical(each.argument) for each in of_log}
-        self._texts = _edited(source, self._replacements())
+        self.texts = _edited(source, self._replacements())
         # The search extends the module, and must see all its definitions.
-        self._texts[file.stem] = _LOCAL.sub(lambda found: found[1] or "     ", self._texts[file.stem])
+        self.texts[file.stem] = _LOCAL.sub(lambda found: found[1] or "     ", self.texts[file.stem])
 
     def write(self, log: Log, folder: Path) -> None:
         """Write the modules and the log into an empty folder. Raises CannotCheck if TLC could not read a file."""
@@ -143,7 +143,7 @@ class Inputs:
                     f"{path}: TLC has only integers of 32 bits; change or remove the field {min(fields)!r}"
                 )
             files[str(path)] = list(values.values()) if has_lines else values[0]
-        write_modules(self._texts | substitutes(self.tool, self.libraries, files, self._environment), folder)
+        write_modules(self.texts | substitutes(self.tool, self.libraries, files, self._environment), folder)
         (folder / LOG_FILE).write_text(log.text, encoding="utf-8")
 
     def _reads_of_log(self, events: Expression) -> list[Read]:

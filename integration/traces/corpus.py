@@ -1,22 +1,22 @@
-"""A script that writes all corrupted, forged and valid test traces as one run, for `checker weaken`.
+"""The script of `make weaken`: it weakens each condition of the register's spec, which a trace or a model must notice.
 
-    python -m integration.traces.corpus runs/corpus
-    checker weaken runs/corpus
+    python -m integration.traces.corpus JOBS [TEXT...]
 
+Each TEXT selects the weakenings that have it in their name.
 The traces come from a simulated run, so they are the same each time.
 """
 
-import shutil
 import sys
 import tempfile
 from pathlib import Path
 from typing import Final
 
+from checker.modelcheck.weaken import weaken
 from integration.traces.corruptions import SHORT, corpus
 from integration.traces.forgeries import CLUSTER, forgeries
 from integration.traces.healing_forgeries import healing_forgeries
 from integration.traces.healing_traces import healing_traces
-from integration.traces.recombination import WITH_KILLS, Behaviour, behaviours, run_of_simulator, write
+from integration.traces.recombination import MANIFEST, WITH_KILLS, Behaviour, behaviours, run_of_simulator, write
 from integration.traces.tiering_forgeries import tiering_forgeries
 from integration.traces.tiering_traces import tiering_traces
 
@@ -37,10 +37,12 @@ def whole_corpus(folder: Path) -> Path:
     return write(folder, copies, CLUSTER)
 
 
-def main(folder: str) -> None:
-    shutil.rmtree(folder, ignore_errors=True)
-    whole_corpus(Path(folder))
+def main(jobs: str, *only: str) -> int:
+    with tempfile.TemporaryDirectory(prefix="corpus-") as scratch:
+        report = weaken(MANIFEST, whole_corpus(Path(scratch, "run")), only, jobs=int(jobs))
+    print(report.text)
+    return 1 if report.problems else 0
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    sys.exit(main(*sys.argv[1:]))

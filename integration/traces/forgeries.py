@@ -2,7 +2,7 @@
 
 The corpus (corruptions.py) changes one thing in an event, which usually breaks several conditions at once. If a
 condition is only ever broken together with another one, no test would notice its removal. For each such condition, this
-module forges a trace that ends with a wrong event and is otherwise correct. `checker weaken` must accept the trace as
+module forges a trace that ends with a wrong event and is otherwise correct. `make weaken` must accept the trace as
 soon as that condition is weakened.
 """
 
@@ -25,7 +25,7 @@ BETWEEN: Final = 0.25
 class Forgery:
     """A trace of one path whose last event breaks exactly one condition of the spec.
 
-    `operator` is the TLA+ operator, and `part` is the condition within it, both as `checker weaken` names them.
+    `operator` is the TLA+ operator, and `part` is the condition within it, both as `make weaken` names them.
     """
 
     name: str

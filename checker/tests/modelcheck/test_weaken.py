@@ -1,11 +1,8 @@
-"""Tests of `checker weaken` on a toy lock: exactly the undetected weakenings must have an explanation."""
-
-from pathlib import Path
+"""Tests of weakening the spec of a toy lock: exactly the undetected weakenings must have an explanation."""
 
 import pytest
-from typer.testing import CliRunner, Result
 
-from checker.cli.main import app
+from checker.modelcheck.weaken import WeakeningReport, weaken
 from checker.modelcheck.weakenings import parts, weakened, weakenings
 from checker.tests.conftest import LockRun
 from checker.tests.support import parsed
@@ -33,9 +30,8 @@ why = "no reason"
 """
 
 
-def weaken(lock: LockRun, *options: str) -> Result:
-    command = ["weaken", str(lock.path), "--manifest", str(lock.manifest), "--jobs", "1", *options]
-    return CliRunner().invoke(app, command)
+def report(lock: LockRun, *only: str, **limits: int) -> WeakeningReport:
+    return weaken(manifests.read(lock.manifest), lock.path, only, **limits)
 
 
 def explain(lock: LockRun, text: str) -> None:
@@ -118,83 +114,75 @@ def test_the_parts_of_a_condition_are_the_operands_of_its_conjunctions(condition
 
 
 def test_an_undetected_weakening_is_reported_and_must_be_explained(corpus: LockRun) -> None:
-    result = weaken(corpus)
-    assert result.exit_code == 1, result.output
-    assert f"{SURVIVOR}: nothing notices" in result.output
-    assert "13 weakenings: 12 noticed (12 by the corpus, 0 by the models), 1 survive; 2 faults" in result.output
-    assert "only 12 of 13 are noticed; it must be 95%" in result.output
+    result = report(corpus)
+    assert result.problems
+    assert f"{SURVIVOR}: nothing notices" in result.text
+    assert "12 of 13 weakenings" in result.text
+    assert "only 12 of 13 are noticed; it must be 95%" in result.text
 
 
 def test_a_forged_trace_is_accepted_once_the_condition_that_refuses_it_is_removed(corpus: LockRun) -> None:
-    result = weaken(corpus, "--only", "Take: TRUE instead of holder", "--only", "Give: TRUE")
-    assert result.exit_code == 0, result.output
-    assert "the corpus accepts 'stolen'" in result.output
-    assert "the corpus accepts 'given by another'" in result.output
+    result = report(corpus, "Take: TRUE instead of holder", "Give: TRUE")
+    assert result.problems == []
+    assert "accepts 'stolen'" in result.text
+    assert "accepts 'given by another'" in result.text
 
 
 def test_dropping_an_assignment_is_detected_because_valid_traces_are_refused(corpus: LockRun) -> None:
-    result = weaken(corpus, "--only", "Make: UNCHANGED fence")
-    assert result.exit_code == 0, result.output
-    assert "refuses 'door'" in result.output
+    result = report(corpus, "Make: UNCHANGED fence")
+    assert result.problems == []
+    assert "refuses 'door'" in result.text
 
 
 def test_an_explained_survivor_is_no_error(corpus: LockRun) -> None:
     explain(corpus, EXPLAINED)
-    result = weaken(corpus, "--only", "ReplayMake")
-    assert result.exit_code == 0, result.output
-    assert "1 weakenings: 0 noticed (0 by the corpus, 0 by the models), 1 survive; each of them is explained" in (
-        result.output
-    )
+    result = report(corpus, "ReplayMake")
+    assert result.problems == []
+    assert "0 of 1 weakenings" in result.text
 
 
 def test_listing_a_detected_weakening_as_a_survivor_is_an_error(corpus: LockRun) -> None:
     explain(corpus, EXPLAINED + KILLED)
-    result = weaken(corpus, "--only", "Give: TRUE")
-    assert result.exit_code == 1, result.output
-    assert "Give: TRUE instead of holder = n: explained as a survivor, but" in result.output
+    result = report(corpus, "Give: TRUE")
+    assert result.problems
+    assert "Give: TRUE instead of holder = n: explained as a survivor, but" in result.text
 
 
 def test_listing_a_nonexistent_condition_as_a_survivor_is_an_error(corpus: LockRun) -> None:
     explain(corpus, EXPLAINED + KILLED.replace("holder = n", "holder = m"))
-    result = weaken(corpus)
-    assert "survivors.toml: there is no condition 'holder = m' in Give: remove it" in result.output
+    result = report(corpus)
+    assert "survivors.toml: there is no condition 'holder = m' in Give: remove it" in result.text
 
 
 def test_a_weakening_under_which_tlc_fails_is_noticed_and_the_others_are_checked(corpus: LockRun) -> None:
     module = corpus.manifest.parent / "LockTrace.tla"
     guarded = "    /\\ Give_fence(e) \\in {fence}\n    /\\ [f \\in {fence} |-> f][Give_fence(e)] = fence\n"
     module.write_text(module.read_text().replace("    /\\ Give_fence(e) = fence\n", guarded))
-    result = weaken(corpus, "--only", "Give")
-    assert result.exit_code == 1, result.output
-    assert "the corpus no verdict: " in result.output
-    assert "the corpus accepts 'given by another'" in result.output
+    result = report(corpus, "Give")
+    assert result.problems
+    assert "no verdict: " in result.text
+    assert "accepts 'given by another'" in result.text
 
 
 def test_a_violation_under_one_weakening_does_not_count_for_the_others(corpus: LockRun) -> None:
     module, config = (corpus.manifest.with_name(f"LockTrace.{suffix}") for suffix in ("tla", "cfg"))
     module.write_text(module.read_text().replace("\n====", "\nMade == cursor > 1 => fence > 0\n====", 1))
     config.write_text(f"{config.read_text()}INVARIANT Made\n")
-    output = weaken(corpus, "--only", "Make: UNCHANGED fence", "--only", "Give: TRUE").output
-    assert output.count("Made is violated") == 1 and "the corpus accepts 'given by another'" in output
+    output = report(corpus, "Make: UNCHANGED fence", "Give: TRUE").text
+    assert output.count("Made is violated") == 1 and "accepts 'given by another'" in output
 
 
 def test_the_longer_traces_are_tried_if_the_shortest_notice_nothing(
     corpus: LockRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("checker.modelcheck.weaken.FIRST_EVENTS", 2)
-    assert "the corpus accepts 'stolen'" in weaken(corpus, "--only", "Take: TRUE instead of holder").output
+    assert "accepts 'stolen'" in report(corpus, "Take: TRUE instead of holder").text
 
 
-@pytest.mark.parametrize(("states_max", "finding"), [(4, "the model small: 5 states, not 4"), (3, "nothing notices")])
+@pytest.mark.parametrize(("states_max", "finding"), [(4, "small: 5 states, not 4"), (3, "nothing notices")])
 def test_a_model_is_tried_unless_it_is_too_large(lock: LockRun, states_max: int, finding: str) -> None:
     lock.turns(1)
     lock.write()
     (lock.manifest.parent / "LockMC.tla").write_text(MODEL)
     (lock.manifest.parent / "LockMC.small.cfg").write_text("\\* distinct states: 4\nSPECIFICATION Small\n")
-    assert finding in weaken(lock, "--only", "f > fence", "--model-states", str(states_max)).output
-
-
-def test_an_invalid_run_directory_cannot_be_checked(lock: LockRun, tmp_path: Path) -> None:
-    result = weaken(lock)
-    assert result.exit_code == 2
-    assert "could not check" in result.output
+    assert finding in report(lock, "f > fence", model_states_max=states_max).text

@@ -1,8 +1,7 @@
-"""Trace modules for plain TLC run unchanged, get our explanations, and are audited."""
+"""Trace modules for plain TLC run unchanged, and get our explanations."""
 
 import json
 import re
-import shutil
 from pathlib import Path
 from typing import Any, Final
 
@@ -186,26 +185,3 @@ Workers == 1..JsonDeserialize(IOEnv.SIZES).workers
 Init == x = {} /\ i = 1
 Next == i <= Len(Log) /\ Log[i] = "done" /\ i' = i + 1 /\ \E w \in Workers \ x : x' = x \cup {w}"""
     assert statuses(check(tmp_path, module_with(tmp_path, body), [{"events": ["done"] * 40}])) == ["accepted"]
-
-
-def gaps(folder: Path) -> set[str]:
-    wanted = ModuleOptions(folder / "Trace.tla", audit=True, waivers=folder / "waivers.toml")
-    verdict = verify_logs([folder / "good.ndjson"], wanted, Options())
-    assert not verdict.reasons
-    return {each.explanation.split('"')[1] for each in verdict.anomalies}
-
-
-def test_an_audit_reports_exactly_the_gaps_without_a_waiver() -> None:
-    assert gaps(EXAMPLE) == {"field Serve.number", "action Reset", "step Skip"}
-
-
-@pytest.mark.deep
-def test_an_audit_finds_an_ignored_kind_of_event_and_a_wrong_start(tmp_path: Path) -> None:
-    shutil.copytree(EXAMPLE, tmp_path, dirs_exist_ok=True)
-    text = TRACE.read_text().replace(
-        r"drawn' = drawn + 1 /\ served' = served + 1 /\ UNCHANGED ticket", "UNCHANGED vars"
-    )
-    (tmp_path / "Trace.tla").write_text(
-        text.replace("Init", r"drawn = 1 /\ served = 1 /\ ticket = [c \in Client |-> 0]")
-    )
-    assert gaps(tmp_path) == {"field Serve.number", "action Reset", "event Skip", "init"}

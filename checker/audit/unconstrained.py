@@ -1,8 +1,8 @@
 """Finds the logged fields and the variables that an accepted replay does not vouch for (scope.Unconstrained).
 
 The syntax of the modules decides two cases: a field that nothing mentions is unconstrained, and one that is only
-observed, or compared with a cause, is constrained. Any other mention proves nothing; checker/replay/variation.py tries
-those.
+observed, or compared with a cause, is constrained. Any other mention proves nothing, so those fields are tried with
+other values.
 """
 
 import re
@@ -12,9 +12,11 @@ from typing import Final
 
 from msgspec import UNSET
 
+from checker.audit.changes import Change, Sampling
+from checker.audit.engine import Engine
+from checker.audit.replays import RunSubject
 from checker.replay.evaluate import is_event
 from checker.replay.replay import Replay
-from checker.replay.variation import EventField, vary
 from checker.scope import Unconstrained
 from checker.tla import expression as ex
 from checker.tla.expression import Expression, Kind
@@ -22,6 +24,12 @@ from checker.tla.tla_source import Source
 from checker.trace.load import COMMON_FIELDS, Traces
 from checker.trace.manifest import EventKind, Manifest
 
+EventField = tuple[str, str]
+"""A pair of an event kind and one of its fields. The field is a name, or a path such as `message.term`."""
+
+SAMPLING: Final = Sampling(sites=3, following=50, events=500)
+BUDGET_S: Final = 20.0
+"""The total time limit for all runs of TLC that try altered fields."""
 SCANNED_MAX: Final = 100
 """The maximum number of events of one kind to search for fields that the manifest does not declare.
 
@@ -39,7 +47,7 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
     effect.
     """
     manifest, source = replay.manifest, replay.driver.source
-    declared, undeclared = _logged(manifest, replay.traces)
+    declared, undeclared = logged_fields(manifest, replay.traces)
     words = {each.operator for each in source.walk()}
     unread, uncertain = set[EventField](), set[EventField]()
     for kind, name in declared - set(_compared_with_causes(manifest)):
@@ -50,7 +58,7 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
             uncertain.add((kind, name))
         elif name not in _observed(manifest, manifest.kinds[kind]):
             unread.add((kind, name))
-    ineffective, untested = vary(replay, uncertain) if manifest.vary_fields and is_accepted else (set(), set())
+    ineffective, untested = _vary(replay, uncertain) if manifest.vary_fields and is_accepted else (set(), set())
     compared = _compared_variables(manifest, source, declared - unread - ineffective)
     return Unconstrained(
         unread_fields=_names(unread | undeclared, declared),
@@ -60,7 +68,24 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
     )
 
 
-def _logged(manifest: Manifest, traces: Traces) -> tuple[set[EventField], set[EventField]]:
+def _vary(replay: Replay, fields: Collection[EventField]) -> tuple[set[EventField], set[EventField]]:
+    """Return the fields in which no other value was refused, and those that could not be tried within the limits.
+
+    The members of a record count as separate fields, but the items of a list do not.
+    """
+
+    def named(changes: Iterable[Change], end: str = r"\[|\.#") -> set[EventField]:
+        return {(each.kind, re.split(end, each.path)[0]) for each in changes}
+
+    engine = Engine()
+    if fields:
+        engine.run(RunSubject(replay, SAMPLING, BUDGET_S), lambda each: not named([each], r"\W").isdisjoint(fields))
+    unnoticed = named(engine.known) - named(engine.noticed)
+    ineffective = unnoticed & (named(engine.accepted) - named(engine.undecided))
+    return ineffective, (unnoticed - ineffective) | (set(fields) - named(engine.known, r"\W"))
+
+
+def logged_fields(manifest: Manifest, traces: Traces) -> tuple[set[EventField], set[EventField]]:
     """Return two sets of (kind, field) that occur in the traces: those that the manifest declares, and all others."""
     declared, undeclared = set[EventField](), set[EventField]()
     kinds = traces.kind.tobytes()
