@@ -1,4 +1,7 @@
-"""A corpus of corrupted traces: real behaviours, each with one event dropped, doubled, swapped or altered.
+"""A corpus of corrupted traces: real behaviours, each with one event dropped, doubled or altered.
+
+The audit (test_audits.py) shows that such changes are refused. This corpus tests how each refusal is explained, and
+gives `make weaken` the traces that need a particular guard.
 
 A *behaviour* is the trace of one path. The way in which a corruption is made determines the expected result: which
 event is refused, by which rule, and for which false condition. Changes that the spec allows are not in the corpus;
@@ -158,32 +161,6 @@ def doubled(source: Behaviour, number: int) -> Corruption | None:
     return Corruption(entry.kind, "doubled", "", behaviour, [copy], rule=rules.get(entry.kind, ""))
 
 
-def swapped(second_kind: str, source: Behaviour, number: int) -> Corruption | None:
-    """Return a corruption that swaps an acceptor's event at index `number` with the same node's next event.
-
-    The second event then reports a state that does not exist yet, and must be refused. The result is None if the next
-    event is not of `second_kind` or is in another incarnation, or if the swap would be harmless or make a causal cycle.
-    """
-    first = source.entries[number]
-    second = next(source.later(first), None)
-    if second is None or second.kind != second_kind or second.incarnation != first.incarnation:
-        return None
-    if not changes_acceptor(first) and first.kind != "Restart":
-        return None
-    behaviour = source.copy()
-    first, second = behaviour.entries[number], next(behaviour.later(behaviour.entries[number]))
-    between = behaviour.entries[number + 1 : behaviour.entries.index(second)]
-    if all(cause not in between and cause is not first for cause in second.causes):
-        second.place = first.place - 0.5
-    elif all(first not in entry.causes for entry in [*between, second]):
-        first.place = second.place + 0.5
-    else:
-        return None  # the second depends on the first, so the causes would form a cycle
-    behaviour.sort()
-    rule = "begins" if first.kind == "Restart" else ""
-    return Corruption(second.kind, "swapped", f"before {first.kind}", behaviour, [second], rule=rule)
-
-
 def miscaused(variant: str, source: Behaviour, number: int) -> Corruption | None:
     """Return a corruption that changes the causes of the event at index `number`, or None if that is impossible.
 
@@ -311,8 +288,6 @@ def _ways() -> Iterator[tuple[str, str, Make]]:
         yield kind, "dropped", dropped
         yield kind, "doubled", doubled
         yield kind, "path", moved
-        for second in sorted(ACCEPTOR):
-            yield kind, f"swapped with {second}", partial(swapped, second)
         for variant in ("one less", "another message", "another kind", "one more"):
             yield kind, f"cause: {variant}", partial(miscaused, variant)
 

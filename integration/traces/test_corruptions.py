@@ -109,21 +109,8 @@ def checked(sources: list[Behaviour], tmp_path_factory: pytest.TempPathFactory) 
     return CheckedCorpus(corruptions, beside, verdict, refused, rank)
 
 
-def test_the_corpus_has_every_field_of_every_event_and_every_event_dropped_doubled_and_swapped(
-    checked: CheckedCorpus,
-) -> None:
-    assert len(checked.corruptions) >= CORRUPTIONS_MIN
-    made = {(each.kind, each.field) for each in checked.corruptions}
-    fields = {(kind, field) for kind, about in OF_ONE_PATH.items() for field in (*about.fields, "cause", "path")}
-    assert fields - made == {("Claim", "is_unsent")}, "integration/storage/test_claim_in_doubt.py alters that one"
-    lost = {(kind, "dropped") for kind in OF_ONE_PATH.keys() - HARMLESS_WITHOUT}
-    twice = {(kind, "doubled") for kind in OF_ONE_PATH.keys() - HARMLESS_TWICE}
-    early = {(kind, "swapped") for kind in ("Promise", "Accept", "Refuse", "Report")}
-    assert (lost | twice | early) - made == set(), "see the harmless ones for what is not here"
-
-
 def test_every_corruption_is_refused_at_the_event_that_contradicts_it(checked: CheckedCorpus) -> None:
-    assert checked.verdict.reasons == []
+    assert checked.verdict.reasons == [] and len(checked.corruptions) >= CORRUPTIONS_MIN
     wrong = []
     for number, corruption in enumerate(checked.corruptions):
         refused = checked.refused.get(f"{number:03}", [])
