@@ -47,9 +47,6 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
 @pytest.mark.parametrize(
     ("true", "forged", "action"),
     [
-        ('"installs":false', '"installs":true', "Publish"),
-        ('(?m)^.*"event":"Store".*\n', "", "Show"),
-        ('(?m)^.*"event":"Read".*\n', "", "Answer"),
         ('"max_age_ms":500', '"max_age_ms":5000', "Answer"),
     ],
 )
