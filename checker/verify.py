@@ -15,9 +15,9 @@ from typing import Final
 
 import msgspec
 
-from checker.audit import unconstrained
 from checker.errors import CannotCheck, unexpected
 from checker.history import HISTORY_FILE, TracedRun, find_model
+from checker.replay import unconstrained
 from checker.replay.actions_taken import actions_taken
 from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain

@@ -7,17 +7,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from checker.audit.changes import Change, Sampling
-from checker.audit.engine import Engine
-from checker.audit.gaps import AUDIT, NOT_ACCEPTED, Findings
 from checker.audit.guards import Guards
-from checker.audit.replays import RunSubject
-from checker.audit.unconstrained import logged_fields
 from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.replay.actions_taken import actions_taken
 from checker.replay.driver import IN_NEXT, Driver, driver_of
 from checker.replay.replay import Replay
+from checker.replay.unconstrained import logged_fields
+from checker.replay.variation.changes import Change, Sampling
+from checker.replay.variation.engine import Engine
+from checker.replay.variation.gaps import AUDIT, NOT_ACCEPTED, Findings
+from checker.replay.variation.replays import RunSubject
 from checker.run_file import manifest_of
 from checker.scope import Scope, counted
 from checker.tla import tlc, tlc_config

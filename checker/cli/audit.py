@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from checker.audit.gaps import read_waivers
 from checker.audit.manifests import audit_runs
 from checker.audit.trace_modules import audit_logs
 from checker.cli.options import (
@@ -24,6 +23,7 @@ from checker.cli.options import (
     refuse_options,
 )
 from checker.progress import Progress
+from checker.replay.variation.gaps import read_waivers
 from checker.report import echo_verdict, write_reports
 from checker.terminal import echo_json
 from checker.trace_module.check import ModuleOptions

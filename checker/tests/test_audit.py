@@ -10,10 +10,10 @@ from typing import Final
 import pytest
 from typer.testing import CliRunner
 
-from checker.audit.changes import Changes, Event, Sampling, Variant
-from checker.audit.engine import Engine, Result
 from checker.cli.main import app
 from checker.errors import CannotCheck
+from checker.replay.variation.changes import Changes, Event, Sampling, Variant
+from checker.replay.variation.engine import Engine, Result
 from checker.tests.conftest import LockRun
 
 EXAMPLE: Final = Path(__file__).parents[2] / "examples/trace-module"

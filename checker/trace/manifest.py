@@ -279,7 +279,7 @@ class Manifest:
         branching: Whether a trace may fit several behaviours of the spec.
         is_depth_first: Whether TLC looks for only one of those behaviours, instead of following them all.
         vary_fields: Whether an accepted run is replayed with altered values, to find fields without effect
-            (checker/audit/unconstrained.py).
+            (checker/replay/unconstrained.py).
         tlc_jar: The jar whose parser reads the modules, or None for the default.
         also: The manifests of other specs that check the same traces.
         assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.

@@ -12,8 +12,8 @@ from typing import Final
 
 import pytest
 
-from checker.audit.gaps import read_waivers
 from checker.audit.manifests import audit_runs
+from checker.replay.variation.gaps import read_waivers
 from checker.resources import specs
 from checker.session import Session
 from checker.verify import Options

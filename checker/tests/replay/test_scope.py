@@ -201,7 +201,7 @@ def test_tlc_needs_its_liveness_algorithm_for_a_property_that_was_not_rewritten(
 
 @pytest.mark.gate
 def test_every_report_lists_what_nothing_constrains(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("checker.audit.unconstrained.BUDGET_S", 600.0)
+    monkeypatch.setattr("checker.replay.unconstrained.BUDGET_S", 600.0)
     event = 'action = ["Add(e.m.step, e.passed)", "e.same = e.same", "<<TRUE>>[e.index]"]\n'
     event += "".join(f'fields.{name} = "value"\n' for name in ("m", "passed", "same", "index", "declared"))
     fields = {"m": {"by": "a", "step": 1}, "passed": 0, "same": 0, "index": 1, "declared": 0, "undeclared": 0}
@@ -224,7 +224,7 @@ def test_every_report_lists_what_nothing_constrains(tmp_path: Path, monkeypatch:
 def test_the_fields_of_a_trace_module_written_by_hand_are_analysed_too(
     lock: LockRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("checker.audit.unconstrained.BUDGET_S", 600.0)
+    monkeypatch.setattr("checker.replay.unconstrained.BUDGET_S", 600.0)
     module = lock.manifest.with_name("Lock.tla")
     module.write_text(module.read_text().replace("held <=> holder = n", "held \\/ ~held"))
     lock.manifest.write_text(lock.manifest.read_text().replace("vary_fields = false", ""))

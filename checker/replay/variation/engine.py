@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from checker.audit.changes import Change, Changes, Trial, Variant
-from checker.audit.gaps import Findings
 from checker.errors import CannotCheck
 from checker.progress import Notify
+from checker.replay.variation.changes import Change, Changes, Trial, Variant
+from checker.replay.variation.gaps import Findings
 
 
 class Result(enum.Enum):

@@ -12,11 +12,11 @@ from typing import Final
 
 from msgspec import UNSET
 
-from checker.audit.changes import Change, Sampling
-from checker.audit.engine import Engine
-from checker.audit.replays import RunSubject
 from checker.replay.evaluate import is_event
 from checker.replay.replay import Replay
+from checker.replay.variation.changes import Change, Sampling
+from checker.replay.variation.engine import Engine
+from checker.replay.variation.replays import RunSubject
 from checker.scope import Unconstrained
 from checker.tla import expression as ex
 from checker.tla.expression import Expression, Kind

@@ -9,12 +9,12 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET
 
-from checker.audit.changes import Change, Changes, Event, Sampling, Variant
-from checker.audit.engine import Result
 from checker.errors import CannotCheck
 from checker.replay.actions_taken import own_specification
 from checker.replay.driver import Driver
 from checker.replay.replay import Replay
+from checker.replay.variation.changes import Change, Changes, Event, Sampling, Variant
+from checker.replay.variation.engine import Result
 from checker.tla import counterexample, tlc_config
 from checker.tla.expression import all_of
 from checker.tla.marks import Mark
