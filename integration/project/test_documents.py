@@ -11,7 +11,7 @@ from integration.support.manual import RUNBOOKS, runbook_urls, sections
 from integration.support.packages import ROOT
 from tracegen.cli.ci_job import SUMMARY
 
-LINK = re.compile(r"\]\(([^)#\s]+)[^)]*\)")
+LINK = re.compile(r"(?<!\[)\]\(([^)#\s]+)[^)]*\)")  # `[](P)` is TLA+
 CITED = re.compile(r"https://\S+|\b([\w-]+\.md)\b")
 """The pattern that captures the name of a Markdown file. URLs match without a capture, so they are skipped."""
 DEFINED = re.compile(r"`([\w./]+\.py)` `([\w.]+)`")

@@ -78,10 +78,9 @@ class LogAdmin:
     @endpoint("POST", "/log/release", "ReleaseLog")
     async def release(self, params: Release) -> LogStatus:
         """Raise the log's low-water mark, up to which entries are shipped, if `log.low_water_mark` is `manual`."""
-        tier, seq = self._log().tier, params.seq
-        if tier.around.trace.is_on:  # A trace has only the entries that a node has applied.
-            seq = min(seq, await tier.now())
-            tier.around.trace.emit("Release", seq=seq, by_operator=True)
+        tier = self._log().tier
+        seq = min(params.seq, await tier.now())
+        tier.around.trace.emit("Release", seq=seq, by_operator=True)
         await tier.around.log.release(seq)
         return await self.status()
 
