@@ -84,7 +84,7 @@ class ClusterVersion:
     async def prepare(self, version: int) -> None:
         """Convert the disks to the format of a cluster version, without using it yet (spec: `PrepareVersion`)."""
         if version > self.prepared:
-            await self._store.raise_version(prepared=version, entered=self.current)
+            await self._record(prepared=version, entered=self.current)
             self.has_news.set()
 
     def confirm(self, node_id: str, version: int) -> str:
@@ -97,7 +97,7 @@ class ClusterVersion:
         The caller must know that all nodes have prepared the version, or that some node has entered it.
         """
         if version > self.current:
-            await self._store.raise_version(prepared=version, entered=version)
+            await self._record(prepared=version, entered=version)
         if version > self.current:  # another call may have come first
             self._emit(events.UseVersion(version, self._store.disk_version))
             self.current, self.heard = version, max(self.heard, version)
@@ -117,3 +117,8 @@ class ClusterVersion:
             self._emit(events.LearnVersion(version))
             await self.enter(version)
         self.hear(version)
+
+    async def _record(self, *, prepared: int, entered: int) -> None:
+        if prepared > self.prepared:
+            self._emit(events.RaiseFormat(prepared))
+        await self._store.raise_version(prepared=prepared, entered=entered)

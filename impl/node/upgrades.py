@@ -100,6 +100,7 @@ class Upgrades(Job):
         own, peers = self._context.topology.node_id, self._context.peers
         capable = tuple(node for node in members if node == own or (peers.newest_version(node) or 0) >= NEWEST)
         self._context.tracer.emit(events.FinalizeUpgrade(NEWEST, members, capable))
+        self._context.tracer.flush()  # or a kill could lose the event that justifies the RaiseFormat of other nodes
 
     def _check(self, nodes: Collection[str]) -> None:
         if found := obstacles(NEWEST, {node: self._context.peers.newest_version(node) for node in nodes}):

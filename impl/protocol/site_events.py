@@ -264,6 +264,10 @@ class FinalizeUpgrade(_OfUpgrade, frozen=True):
     capable: tuple[str, ...]
 
 
+class RaiseFormat(_OfUpgrade, frozen=True):
+    """A running node is about to give its disks the format of a later cluster version, which rules out a rollback."""
+
+
 class ConfirmVersion(_OfUpgrade, frozen=True):
     """The node `peer` answers a request to prepare a cluster version."""
 
@@ -318,6 +322,7 @@ SiteEvent = (
     | EndSave
     | ShipRemoval
     | FinalizeUpgrade
+    | RaiseFormat
     | ConfirmVersion
     | PrepareVersion
     | EnterVersion

@@ -74,6 +74,7 @@ TAKE: Final = of_checkpoint("TakeSection", base=SECTION, chunks=[[1, "x"]])
 NOTE: Final = of_checkpoint("NoteManifest", sequence=1, settings=SECTION, generations=[["b", 4]])
 GOOD_UPGRADES: Final = {
     "the learner is replayed first": [*STARTS, CONFIRM, *LEARN, *finalization("n1.1.2")],
+    "the peer is replayed first": [*STARTS, of_upgrade("n1", "RaiseFormat"), CONFIRM, *finalization("n1.1.3")],
     "a member is dead": [*STARTS, *LEARN, of_upgrade("n2", "Enter", epoch=1, serving=["n2"]), *finalization(None)],
     "the cluster is new": [STARTS[0], STARTS[1] | {"cluster_version": 2}, *LEARN],
 }
@@ -135,6 +136,7 @@ def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
         ("stale-section-is-published", Case(1, "incidents", "settings-are-saved"), "PublishManifest"),
         ("new-chunks-are-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
         ("outdated-checkpoint-ignored", Case(1, "incidents", "outdated-checkpoint-is-replaced"), "RelyOnSettings"),
+        ("prepare-before-the-check", Case(1, "cluster", "finalize-under-faults"), "RaiseFormat"),
         ("finalize-without-all-nodes", Case(1, "cluster", "finalize-under-faults"), "FinalizeUpgrade"),
     ],
 )

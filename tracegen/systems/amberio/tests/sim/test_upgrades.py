@@ -74,7 +74,8 @@ def test_finalizing_waits_for_a_member_until_it_is_dead_and_that_node_follows_wh
 
 def test_a_node_that_has_prepared_completes_the_finalization_without_the_one_that_began_it(tmp_path: Path) -> None:
     async def script(cluster: Operated) -> None:
-        await cluster.sim_node("n2").run(cluster.running("n2").context.version.prepare(NEWEST))
+        records = cluster.running("n2").context.store.records
+        await cluster.sim_node("n2").run(records.raise_version(prepared=NEWEST, entered=records.version))
         await cluster.kill("n2")
         await cluster.start_node("n2")
         await until("all have entered it", lambda: versions(cluster) == {(NEWEST, NEWEST)})
