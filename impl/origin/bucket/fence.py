@@ -157,7 +157,7 @@ class Inspection(NamedTuple):
     may_begin: Callable[[], bool]
     """Returns False while a recovered site must leave its origins alone. It serves no clients then."""
     disk: str
-    """Identifies the node and its disk generation in traces."""
+    """Identifies the node, its disk generation and the origin in traces. It omits `key`, so that a wrong key shows."""
 
 
 class OriginFence:
@@ -193,7 +193,7 @@ class OriginFence:
             inspection: The settings for `inspect`, or None if the fence is never inspected.
             traced_as: The name of the behaviour to which the trace events belong. The default is the fence's key.
         """
-        key, disk = prefix + FENCE_KEY, f"{inspection.disk} {inspection.key}" if inspection else ""
+        key, disk = prefix + FENCE_KEY, inspection.disk if inspection else ""
         process = events.Process(tracer.new_id(), disk, may_claim)
         self.trace = FenceTrace(tracer if identify else NoTrace(), clock, key, traced_as or key, process)
         self.origin_bucket = origin_bucket

@@ -81,7 +81,7 @@ class SiteRegister:
             f"fenced {current().id}",
             lambda: current().connect_timeout_s + current().read_timeout_s,
             lambda: not self._epoch or self.may_take.is_set(),
-            f"{self._context.topology.node_id} {self._context.store.records.disk_generation}",
+            f"{self._context.topology.node_id} {self._context.store.records.disk_generation} {current().id}",
         )
 
     async def identity(self) -> SiteIdentity:

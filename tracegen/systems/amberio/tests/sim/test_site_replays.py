@@ -133,6 +133,7 @@ def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
         ("recovery-does-not-wait", Case(1, "incidents", "replaced-site"), "WriteFence"),
         ("fence-lease-never-ends", Case(1, "incidents", "replaced-site"), "SendWrite"),
         ("fence-forgotten-at-restart", Case(1, "incidents", "replaced-site-restarts"), "AdmitWrite"),
+        ("refusal-key-changes-at-restart", Case(1, "incidents", "replaced-site-restarts"), "AdmitWrite"),
         ("stale-section-is-published", Case(1, "incidents", "settings-are-saved"), "PublishManifest"),
         ("new-chunks-are-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
         ("outdated-checkpoint-ignored", Case(1, "incidents", "outdated-checkpoint-is-replaced"), "RelyOnSettings"),
