@@ -192,13 +192,13 @@ class Publisher:
         keys = await store_of(tier).sizes(CHUNKS)
         manifest = (await self._base(record, tier, may_be_cached=False)).manifest
         garbage = [key for key in keys if manifest.sections and not key.startswith(manifest.series)]
-        for name in manifest.sections:
-            reader = await self._reader(tier, manifest, name)
+        readers = [await self._reader(tier, manifest, name) for name in manifest.sections]
+        for reader in readers:
             needed = reader.chunks()
             for key in (key for key in keys if key.startswith(reader.prefix) and key not in needed):
                 if not layout.may_be_published_later(key.removeprefix(reader.prefix), reader.section):
                     garbage.append(key)
-            self._trace.collect(manifest, reader, garbage)
+        self._trace.collect(manifest, readers, garbage)
         await store_of(tier).delete(garbage)
 
     async def point(self, other: OriginTier) -> None:

@@ -76,12 +76,20 @@ class CheckpointTrace:
                 if series or not saved:  # otherwise a release that records no series has noted the settings
                     self._tracer.emit(events.RelyOnSettings(_series_at(series, home), path, generation, saved))
 
-    def collect(self, manifest: Manifest, reader: SectionReader, garbage: Iterable[str]) -> None:
-        """Emit `CollectChunks` for the keys in `garbage` that belong to the reader's section."""
+    def collect(self, manifest: Manifest, readers: Iterable[SectionReader], garbage: Iterable[str]) -> None:
+        """Emit `CollectChunks` for all keys in `garbage` that are of the manifest's series, one event for each section.
+
+        A section without a reader is named by the prefix of its keys, and has the number 0.
+        """
         if self._tracer.is_complete:
-            own = _numbered(key.removeprefix(reader.prefix) for key in garbage if key.startswith(reader.prefix))
-            version, named = _version(reader.name, reader.section), _chunks(reader.chunks().values())
-            self._tracer.emit(events.CollectChunks(_series(manifest), version, named, own))
+            known = {one.prefix: (_version(one.name, one.section), _chunks(one.chunks().values())) for one in readers}
+            deleted: dict[str, list[str]] = {prefix: [] for prefix in known}
+            for key in (key for key in garbage if key.startswith(manifest.series)):
+                section, _, name = key.removeprefix(manifest.series).partition("-")
+                deleted.setdefault(f"{manifest.series}{section}-", []).append(name)
+            for prefix, names in deleted.items():
+                version, named = known.get(prefix, (_version(prefix, Section()), ()))
+                self._tracer.emit(events.CollectChunks(_series(manifest), version, named, _numbered(names)))
 
 
 def _series(manifest: Manifest) -> str:

@@ -136,6 +136,7 @@ def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
         ("refusal-key-changes-at-restart", Case(1, "incidents", "replaced-site-restarts"), "AdmitWrite"),
         ("stale-section-is-published", Case(1, "incidents", "settings-are-saved"), "PublishManifest"),
         ("new-chunks-are-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
+        ("new-section-is-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
         ("outdated-checkpoint-ignored", Case(1, "incidents", "outdated-checkpoint-is-replaced"), "RelyOnSettings"),
         ("prepare-before-the-check", Case(1, "cluster", "finalize-under-faults"), "RaiseFormat"),
         ("finalize-without-all-nodes", Case(1, "cluster", "finalize-under-faults"), "FinalizeUpgrade"),
