@@ -205,8 +205,15 @@ MovingLose(n) == n \in group.replicas /\ Lose(n) /\ UNCHANGED epochVars
 -----------------------------------------------------------------------------
 (* Healing.  A step is checked by the epoch in which its work began. *)
 
+(* All replicas of an epoch without a move have reported in it.  During a move, the source does *)
+(* not speak for a receiver, which may still hold what was deleted.                             *)
+HaveAllReported(v, q, b, counted) ==
+    /\ v.move = 0
+    /\ counted = v.source.replicas
+    /\ counted \subseteq ReportersIn(v, q, b) \cup ReportersIn(v, q, None)
+
 MovingCollect(r, q, b, counted) ==
-    /\ counted \in { epochs[e].source.replicas : e \in { each \in DOMAIN epochs : epochs[each].move = 0 } }
+    /\ Once(\E e \in DOMAIN epochs : HaveAllReported(epochs[e], q, b, counted))
     /\ promised[r] <= forgotten
     /\ Collect(r, q, b, counted)
     /\ UNCHANGED epochVars

@@ -54,10 +54,13 @@ Tour ==
     \/ toured = 12 /\ MovingFenceDisk(1, 2)
     \/ toured = 13 /\ MovingGather(2, 2)
     \/ toured = 14 /\ Regroup(Exactly({1}))
-    \/ toured = 15 /\ MovingCollect(1, 1, 1, {1})
-    \/ toured = 16 /\ MovingReport(1, 2)
-    \/ toured = 17 /\ Regroup(Exactly(Node))
-    \/ toured = 18 /\ Enter(1, ViewIn(Move + 1))
+    \/ toured = 15 /\ Enter(1, ViewIn(0))
+    \/ toured = 16 /\ MovingReport(1, 1)
+    \/ toured = 17 /\ MovingCollect(1, 1, 1, {1})
+    \/ toured = 18 /\ Enter(1, ViewIn(Move))
+    \/ toured = 19 /\ MovingReport(1, 2)
+    \/ toured = 20 /\ Regroup(Exactly(Node))
+    \/ toured = 21 /\ Enter(1, ViewIn(Move + 1))
 
 StepsNext ==
     /\ \/ Tour /\ toured' = toured + 1

@@ -1,4 +1,4 @@
-"""TLC refuses bugs in the fence, the checkpoint and the upgrade, at the action of the spec that they break."""
+"""TLC refuses bugs in the fence, the checkpoint, upgrades and moves, at the action of the spec that they break."""
 
 import json
 from collections.abc import Sequence
@@ -140,6 +140,7 @@ def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
         ("outdated-checkpoint-ignored", Case(1, "incidents", "outdated-checkpoint-is-replaced"), "RelyOnSettings"),
         ("prepare-before-the-check", Case(1, "cluster", "finalize-under-faults"), "RaiseFormat"),
         ("finalize-without-all-nodes", Case(1, "cluster", "finalize-under-faults"), "FinalizeUpgrade"),
+        ("source-collects-in-a-move", Case(1, "cluster", "members-delete-in-a-move"), "Collect"),
     ],
 )
 def test_the_replay_refuses_a_mutant(mutant: str, case: Case, action: str, tmp_path: Path) -> None:
