@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -189,7 +189,7 @@ class VolumeDevice:
 
         A writable device first flushes pending writes to the range, so whatever was read survives a crash.
         """
-        request = self._trace_begin(start, end)
+        request = self._trace_begin("Begin", values=sampled(self._journal.trace, start, end))
         async with self._request("read", (start, end), end - start):
             self._read_ahead(start, end)
             seq, content = await self._query(self._tree.read, start, end)
@@ -220,7 +220,8 @@ class VolumeDevice:
             async with self.writer.turn:
                 _, content = await self._query(self._tree.read, start, end)
                 await self.writer.write(BlockRun(start, end, edit(content)))
-            await self.writer.flush(start, end)
+            with self._trace_durability(start, end, is_promised=True):
+                await self.writer.flush(start, end)
 
     async def flush(self) -> None:
         """Wait until every write that was acknowledged before this call, on any connection, is durable.
@@ -228,7 +229,7 @@ class VolumeDevice:
         On a read-only device, this method does nothing.
         """
         if self._writer is not None:
-            request = self._trace_begin(0, self.size_bytes)
+            request = self._trace_begin("BeginFlush")
             async with self._request("flush", (0, 0)):
                 await self._writer.flush()
             self._trace_response(request, self._journal.seq)
@@ -277,8 +278,9 @@ class VolumeDevice:
             async with self.writer.turn:
                 if run.size_bytes:
                     await self.writer.write(run)
-            if is_durable or self.volume.write_through:
-                await self.writer.flush(run.start, run.end)
+            with self._trace_durability(run.start, run.end, is_durable or self.volume.write_through):
+                if is_durable or self.volume.write_through:
+                    await self.writer.flush(run.start, run.end)
 
     async def _query(
         self, at: Callable[[Ref, int, int, list[BlockRun]], Awaitable[Result]], start: int, end: int
@@ -316,7 +318,7 @@ class VolumeDevice:
             extents = list(dict.fromkeys(run.extent for run in runs if run.extent))
             await each(self._tree.objects.extent, extents[:CONCURRENCY])
 
-    def _trace_begin(self, start: int, end: int) -> str:
+    def _trace_begin(self, event: str, **fields: object) -> str:
         trace = self._journal.trace
         if not trace.is_on or self._export.snapshot is not None:
             return ""
@@ -324,8 +326,20 @@ class VolumeDevice:
         if self._writer is None:
             trace.emit("BeginRead", request=request)
         else:
-            trace.emit("Begin", request=request, epoch=self._writer.epoch, values=sampled(trace, start, end))
+            trace.emit(event, request=request, epoch=self._writer.epoch, **fields)
         return request
+
+    @contextlib.contextmanager
+    def _trace_durability(self, start: int, end: int, is_promised: bool) -> Iterator[None]:
+        """If `is_promised` is true, trace that the bytes just written must be durable when the context ends."""
+        trace, writer = self._journal.trace, self.writer
+        if not (trace.is_on and is_promised and start < end):
+            yield
+            return
+        request = f"{writer.epoch}.{writer.changed_bytes}"
+        trace.emit("Begin", request=request, epoch=writer.epoch, values=sampled(trace, start, end))
+        yield
+        trace.emit("RespondDurable", request=request, number=self._journal.seq)
 
     def _trace_response(self, request: str, seq: int, start: int = 0, content: bytes = b"") -> None:
         if request:
