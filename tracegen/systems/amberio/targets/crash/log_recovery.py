@@ -5,12 +5,14 @@ derived from its calls to its write-ahead log (WAL) and its buffer pool.
 """
 
 import random
+from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
 
-from impl.components.logtier.hot.pager import Compensation, End, PageLayout, Pager, Record, Update
+from impl.components.logtier.hot.pager import Compensation, End, Image, PageLayout, Pager, Record, Update
+from impl.components.logtier.hot.pool import PoolFrame
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 
 PAGES: Final = (1, 2, 3)
@@ -45,6 +47,13 @@ class _Observed(Pager):
     def values(self) -> list[int]:
         return [self.read(page, 0, 1)[0] for page in PAGES]
 
+    def _change(self, frame: PoolFrame, record: Image | Update | Compensation, lsn: int) -> None:
+        lsns = self._notes.lsns
+        old_lsn = bisect_right(lsns, frame.lsn)
+        super()._change(frame, record, lsn)
+        new_lsn = bisect_right(lsns, frame.lsn)
+        self._notes.emit("ChangePage", page=record.page, old_lsn=old_lsn, new_lsn=new_lsn, value=frame.content[0])
+
     def _redo(self, dirty: dict[int, int]) -> None:
         notes, append, force, flush = self._notes, self.wal.append, self.wal.force, self.pool.flush
         notes.lsns = [lsn for lsn in notes.lsns if lsn < self.wal.end]
@@ -63,7 +72,7 @@ class _Observed(Pager):
 
         def flushing(page: int) -> None:
             flush(page)
-            notes.emit("Flush", page=page)
+            notes.emit("Flush", page=page, value=self.read(page, 0, 1)[0])
 
         vars(self.wal).update(append=appending, force=forcing)
         vars(self.pool).update(flush=flushing)

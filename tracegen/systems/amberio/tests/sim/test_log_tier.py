@@ -53,7 +53,9 @@ def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Pat
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["no-undo"], "refused")])
+@pytest.mark.parametrize(
+    ("mutants", "status"), [([], "accepted"), (["no-undo"], "refused"), (["redo-goes-back"], "refused")]
+)
 def test_tlc_checks_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
     (tmp_path / "recovery.ndjson").write_bytes(call_with(mutants, trace_recoveries, 2))
     verdict = verify(tmp_path / "recovery.ndjson", Options(manifest=RECOVERY, jvms=1))
