@@ -94,6 +94,14 @@ class UnpinStripe(_Event, frozen=True, kw_only=True):
     """A replica ends the protection of `PinStripe`, because the write of the head is durable or has failed."""
 
 
+class ReferenceStripe(_Event, frozen=True, kw_only=True):
+    """A replica has committed a head that refers to a stripe. `task` identifies this reference."""
+
+
+class ReleaseStripe(_Event, frozen=True, kw_only=True):
+    """The reference of a `ReferenceStripe` ends, because its head was replaced, or may be gone."""
+
+
 class RebuildShards(_Event, frozen=True, kw_only=True):
     """A repair has computed the shards in `indexes` from `sources`, or has fetched them to store them elsewhere."""
 
@@ -142,6 +150,8 @@ StripeEvent = (
     | AdmitStripe
     | NameStripe
     | UnpinStripe
+    | ReferenceStripe
+    | ReleaseStripe
     | RebuildShards
     | MarkShard
     | DenyStripe

@@ -23,6 +23,7 @@ from impl.node.erasure.holder import causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen, or_error
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.stripes import Stripes
+from impl.node.erasure.trace import ReferenceTrace
 from impl.node.interface import Source
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import is_decodable, stripes_of
@@ -49,6 +50,7 @@ class StripePinning:
         self._clock = context.clock
         self.pins: Counter[Named] = Counter()
         self._walks: dict[object, set[Named]] = {}
+        self._references = ReferenceTrace(context, holders.own.new_task)
 
     @contextmanager
     def pinned(self, slot: int, stripes: Sequence[PartRef]) -> Iterator[list[StripeQuery]]:
@@ -126,6 +128,7 @@ class StripePinning:
         finally:
             del self._walks[walk]
         self._check_able(epoch)
+        self._references.release_uncertain()
         return [
             None
             if (ask.slot, ask.stripe) in needed or ask.slot in unknown or not self._knows(ask.slot)
