@@ -146,10 +146,11 @@ class LogTier:
             raise InvalidArgument(f"there is no sequence number {seq} yet; the log ends at {applied}")
         return applied
 
-    async def read(self, key: str, at: int, request: str = "") -> LogRow | None:
+    async def read(self, key: str, at: int, request: str = "", write: str = "") -> LogRow | None:
         """Return a key's newest version up to the sequence number `at`, or None if there is none.
 
         This node must have applied `at` already; see `now` and `at_least`. A read for a client names its `request`.
+        A read on which a write is decided names that write's token in `write`. Both serve only the trace.
         Raises HistoryExpired if the origin is needed and no longer has the history at `at`.
         """
         row, purged = await self._from_hot(at, lambda engine: engine.read(key, at))
@@ -160,8 +161,11 @@ class LogTier:
                 await self._keep([row], purged)
         else:
             self.meter.hot_reads += 1
-        event = "Read" if request else "Consult"
-        self.around.trace.emit(event, request=request, key=key, at=at, found=row.seq if row else 0)
+        fields = {"key": key, "at": at, "found": row.seq if row else 0}
+        if write:
+            self.around.trace.emit("ReadForWrite", write=write, **fields)
+        else:
+            self.around.trace.emit("Read" if request else "Consult", request=request, **fields)
         return row
 
     async def scan(self, prefix: str, after: str, at: int, limit: int) -> Scanned:
@@ -198,14 +202,15 @@ class LogTier:
             with self.request() as request:
                 for attempt in range(ATTEMPTS_MAX):
                     at = await self.now() if attempt else await self._guess()
+                    token = self._new_token()
                     try:
-                        value, response = decide(await self.read(key, at))
+                        value, response = decide(await self.read(key, at, write=str(token)))
                     except HistoryExpired:
                         continue
                     if value is None and attempt:  # a refusal on a guess does not count, as no log has checked it
                         self.around.trace.emit("Respond", request=request, seq=at)
                         return at, response
-                    if value is not None and (seq := await self._append(key, at, value)) != CONFLICT:
+                    if value is not None and (seq := await self._append(token, key, at, value)) != CONFLICT:
                         return seq, response
                     await self.around.clock.sleep(attempt * BACKOFF_S * self.around.random.uniform())
         finally:
@@ -217,7 +222,7 @@ class LogTier:
 
         Never use both `put` and `update` on one key, because `update` does not detect a conflict with `put`.
         """
-        return await self._append(key, BLIND, value)
+        return await self._append(self._new_token(), key, BLIND, value)
 
     async def follow(self) -> None:
         """Apply all new log entries, and then wait briefly for another. A background task calls this repeatedly."""
@@ -257,8 +262,11 @@ class LogTier:
             await self.applier.reach(self._appended)
         return self.hot.state.applied
 
-    async def _append(self, key: str, read_at: int, value: bytes) -> int:
-        token, stripe = int(self.around.random.token()[:15], 16), zlib.crc32(key.encode()) % STRIPES
+    def _new_token(self) -> int:
+        return int(self.around.random.token()[:15], 16)
+
+    async def _append(self, token: int, key: str, read_at: int, value: bytes) -> int:
+        stripe = zlib.crc32(key.encode()) % STRIPES
         proposal = AppendRequest(token, stripe, read_at, msgspec.msgpack.encode(LogEntry(key, read_at, value)))
         until_s = self.around.clock.monotonic_s() + self.settings.timeout_s / 2
         while (seq := await self._appender.append(proposal)) == FULL:

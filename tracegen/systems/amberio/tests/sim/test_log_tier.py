@@ -46,6 +46,12 @@ def test_tlc_refuses_heads_that_claim_to_need_no_check_for_conflicts(tmp_path: P
 
 
 @pytest.mark.deep
+def test_tlc_refuses_a_write_that_claims_a_later_read_than_it_has_made(tmp_path: Path) -> None:
+    call_with(["appends-past-its-read"], simulate, Case(5), RunPaths(tmp_path))
+    assert "s = request[o].least" in refusals_of(check_log(tmp_path / "log.ndjson", MANIFEST))[0].explanation
+
+
+@pytest.mark.deep
 def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Path) -> None:
     results = (run_case(case, tmp_path, ["no-term"]) for case in cases_of("log-tier"))
     kept = Path(next(result.kept for result in results if result.found))
@@ -83,7 +89,9 @@ def test_tlc_refuses_a_forged_event_after_an_expiry(forged: dict[str, object], t
 
     events: list[dict[str, object]] = [
         {"event": "Configure", "followers": [], "is_manual": True},
-        entry | {"seq": 1, "write": "w1", "key": "/x/1"},
+        {"event": "ReadForWrite", "write": "w2", "key": "live", "at": 0, "found": 0},
+        {"event": "ReadForWrite", "write": "w3", "key": "deleted", "at": 0, "found": 0},
+        entry | {"seq": 1, "write": "w1", "key": "/x/1", "read_at": -1},
         entry | {"seq": 2, "write": "w2", "key": "live", "parts": ["/x/1"]},
         entry | {"seq": 3, "write": "w3", "key": "deleted", "is_tombstone": True},
         {"event": "Release", "seq": 3, "by_operator": True},
