@@ -64,6 +64,7 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
         ("publish-needs-no-majority", "Show"),
         ("read-needs-no-majority", "Answer"),
         ("entry-outlives-its-ttl", "Read"),
+        ("hit-uses-the-outage-limit", "Answer"),
     ],
 )
 def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: Path) -> None:
