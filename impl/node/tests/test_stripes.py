@@ -54,7 +54,12 @@ class Cluster(Holders):
         self.fetched: list[Shard] = []
         self.garbage: set[PartRef] = set()
         self.totals = StripeTotals()
-        self.own = cast(Any, SimpleNamespace(new_task=lambda: ("n0", 1, 1), damaged={}, on_damage=lambda *_: None))
+        self.own = cast(
+            Any,
+            SimpleNamespace(
+                new_task=lambda: ("n0", 1, 1), damaged={}, on_damage=lambda *_: None, trace_view=lambda *_: None
+            ),
+        )
         self.stripes = Stripes(context_of(epochs=epochs), self, self.homes, StripeTotals())
 
     @property
