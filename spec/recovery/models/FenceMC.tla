@@ -79,5 +79,6 @@ ReleaserSendsNothing ==
 THEOREM OneSiteWritesToAnOrigin ==
     MCSpec => ([]IsAttached => [](OneWriter /\ NoAcknowledgedWriteIsLost /\ EpochsAreUnique))
 THEOREM ASiteOpensWithItsRules == MCSpec => []ClosedUntilRestored
+THEOREM AReleaseEndsItsOwnLease == MCSpec => []ReleaserSendsNothing
 THEOREM AReplacedSiteStaysClosed == MCSpec => ([]IsAttached => ReplacedSiteAdmitsNothing)
 =============================================================================
