@@ -156,12 +156,23 @@ MayRespond(r, n, values) ==
     /\ Touched(values) \subseteq request[r].sectors
     /\ Over(ImageAt(n), values) = ImageAt(n)
 
+Finish(r) ==
+    /\ request' = [other \in DOMAIN request \ {r} |-> request[other]]
+    /\ UNCHANGED <<slots, journal, epoch, maps, gateway>>
+
 (* A request that fails is never answered.                                 *)
 Respond(r, n, values) ==
     /\ r \in DOMAIN request
     /\ MayRespond(r, n, values)
-    /\ request' = [other \in DOMAIN request \ {r} |-> request[other]]
-    /\ UNCHANGED <<slots, journal, epoch, maps, gateway>>
+    /\ Finish(r)
+
+(* A write with FUA is answered.  Its gateway has checked the epoch before *)
+(* the Write, so the request that follows need not be admitted.  The write *)
+(* must be in the journal even then.                                       *)
+RespondDurable(r, n) ==
+    /\ r \in DOMAIN request
+    /\ n \in request[r].needs..Known(r)
+    /\ Finish(r)
 
 -----------------------------------------------------------------------------
 Next ==
@@ -174,6 +185,7 @@ Next ==
            \/ \E r \in Request, S \in SUBSET Sector : Begin(r, g, S)
     \/ \E r \in Request : BeginRead(r)
     \/ \E r \in DOMAIN request, n \in DOMAIN journal, values \in Changes : Respond(r, n, values)
+    \/ \E r \in DOMAIN request, n \in DOMAIN journal : RespondDurable(r, n)
 
 Spec == Init /\ [][Next]_vars
 
