@@ -4,6 +4,7 @@ The runs are deterministic. Those of the gate are also sequential scripts, so th
 their gaps. If a change of timing opens a gap in another run, choose a run that closes it.
 """
 
+import json
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
@@ -51,6 +52,77 @@ def recoveries(folder: Path) -> Path:
     return log
 
 
+def scripted_log_tier(folder: Path) -> Path:
+    """Write a log in which steps directly follow those that they need, which is rare among concurrent nodes."""
+    lines: list[str] = []
+
+    def add(*events: str, node: str = "n1", **fields: object) -> None:
+        lines.extend(json.dumps({"event": each, "node": node, **fields}) + "\n" for each in events)
+
+    def append(seq: int, key: str, *parts: str, found: int = 0, is_tombstone: bool = False) -> None:
+        write, at = f"w{seq}", -1 if key.startswith("/x/") else seq - 1
+        if at >= 0:
+            add("ReadForWrite", write=write, key=key, at=at, found=found)
+        add("Append", seq=seq, write=write, key=key, read_at=at, parts=parts, is_tombstone=is_tombstone)
+        add("Apply", seq=seq)
+
+    def commit(proposal: str, version: int, *runs: object, floor: int = 0) -> None:
+        add(proposal, "Manifest", term=1, version=version, floor=floor, runs=runs)
+        add("Hold", term=1, version=version)
+
+    first, second, base = (
+        {"first": start, "last": last, "term": 1, "number": number}
+        for number, (start, last) in enumerate([(1, 2), (3, 5), (1, 5)], start=1)
+    )
+    add("Recover", applied=0, purged=0)
+    add("Elect", term=1)
+    commit("Fence", 1)
+    append(1, "/x/1")
+    append(2, "a", "/x/1")
+    add("Acknowledge", seq=2, write="w2")
+    add("Configure", followers=["n2"], is_manual=False)
+    add("Release", seq=2, by_operator=False)
+    add("Seal", "Upload", run=first)
+    commit("Propose", 2, first)
+    add("Advance", version=2)
+    add("Trim", "Purge", "Keep", seq=2)
+    add("ReadForWrite", write="w3", key="b", at=2, found=0)
+    add("Append", seq=3, write="w3", key="b", read_at=2, parts=[], is_tombstone=False)
+    add("Checkpoint")
+    add("Apply", seq=3)
+    add("Checkpoint", node="n2")
+    add("Recover", applied=2, purged=2)
+    add("Keep", seq=2)
+    add("Apply", seq=3)
+    append(4, "a", found=2, is_tombstone=True)
+    append(5, "b", found=3)
+    add("Release", seq=5, by_operator=True)
+    add("Seal", "Upload", run=second)
+    commit("Propose", 3, first, second)
+    add("Seal", "Upload", run=base)
+    commit("Propose", 4, base, floor=5)
+    add("Collect", term=1, of=1, number=4)
+    add("Drop", run=first)
+    add("Collect", term=1, of=1, number=1)
+    add("Consult", key="/x/1", at=5, found=0)
+    add("Advance", node="n2", version=4)
+    add("Rehydrate", "Keep", "Trim", node="n2", seq=5)
+    add("Begin", node="n2", request="r1", view="recent", seq=5)
+    add("Read", node="n2", request="r1", key="a", at=5, found=0)
+    add("Respond", node="n2", request="r1", seq=5)
+    add("End", node="n2", request="r1")
+    add("Elect", node="n2", term=2)
+    add("Fence", "Manifest", node="n2", term=2, version=5, floor=5, runs=[base])
+    add("Hold", node="n2", term=2, version=5)
+    add("Collect", node="n2", term=2, of=2, number=3)
+    append(6, "a")
+    add("Recover", applied=6, purged=2)
+    add("Recover", applied=5, purged=2)
+    add("Apply", seq=6)
+    (log := folder / "log.ndjson").write_text("".join(lines))
+    return log
+
+
 def beginning(whole: Run, name: str, lines: int) -> Run:
     """Return the first lines of one log of a run, for a spec whose replay is slow."""
 
@@ -66,7 +138,7 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
     "cache/manifest": [beginning(simulated("cache", "shared-origin"), "cache.ndjson", 1500)],
     "cache/pages": incidents("import-is-read-in-ranges"),
     "handover/manifest": incidents("slots-move-between-disks"),
-    "logtiering/manifest": [beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
+    "logtiering/manifest": [scripted_log_tier, beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
     "logtiering/recovery": [recoveries],
     "membership/manifest": [handwritten, *incidents("disk-is-swapped-during-a-move")],
     "recovery/checkpoint": incidents("checkpoint-moves", "checkpoint-is-kept-whole", "replaced-site"),

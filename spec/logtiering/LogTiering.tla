@@ -38,6 +38,7 @@ VARIABLES
     trimmed,
     lwm,        \* the low-water mark: entries up to it may be shipped
     settings,   \* the set of the settings with which nodes have started
+    decided,    \* [<<write, key>> -> the last read for that write, until its entry is appended]
     stored,     \* the runs in the origin
     manifests,  \* every manifest that has landed; the origin has the last
     sent,       \* conditional writes of the manifest
@@ -46,7 +47,7 @@ VARIABLES
     acked,      \* the acknowledgements of entries that are not in `log' yet
     request     \* [id of a read in progress -> the sequence numbers that it accepts]
 
-logVars == <<log, trimmed, lwm, settings>>
+logVars == <<log, trimmed, lwm, settings, decided>>
 originVars == <<stored, manifests, sent, shipper>>
 clientVars == <<acked, request>>
 vars == <<logVars, originVars, node, clientVars>>
@@ -80,7 +81,7 @@ Empty == [applied |-> 0, durable |-> 0, purged |-> 0, hot |-> {}, known |-> 0]
 NotHeld == -1
 
 Init ==
-    /\ log = <<>> /\ trimmed = 0 /\ lwm = 0 /\ settings = {}
+    /\ log = <<>> /\ trimmed = 0 /\ lwm = 0 /\ settings = {} /\ decided = <<>>
     /\ stored = {} /\ manifests = <<>> /\ sent = {} /\ shipper = <<>>
     /\ node = [n \in Node |-> Empty]
     /\ acked = {} /\ request = <<>>
@@ -102,11 +103,14 @@ MayAppend(k, readAt, knownAbove) ==
        /\ \A s \in (Max({readAt, knownAbove}) + 1)..Len(log) : log[s].key # k
 
 AppendEntry(entry, readAt, knownAbove) ==
-    LET due == {ack \in acked : ack.seq = Len(log) + 1} IN
+    LET due == {ack \in acked : ack.seq = Len(log) + 1}
+        id == <<entry.write, entry.key>> IN
+    /\ readAt # Blind => id \in DOMAIN decided /\ decided[id].at = readAt   \* see ReadForWrite
     /\ MayAppend(entry.key, readAt, knownAbove)
     /\ \A ack \in due : ack.write = entry.write   \* see Acknowledge
     /\ log' = Append(log, entry)
     /\ acked' = acked \ due
+    /\ decided' = [other \in DOMAIN decided \ {id} |-> decided[other]]
     /\ UNCHANGED <<trimmed, lwm, settings, originVars, node, request>>
 
 (* A node starts.  All nodes agree on which of them are followers, and on  *)
@@ -114,19 +118,19 @@ AppendEntry(entry, readAt, knownAbove) ==
 Configure(followers, isManual) ==
     /\ settings' = {[followers |-> followers, isManual |-> isManual]}
     /\ settings \subseteq settings'
-    /\ UNCHANGED <<log, trimmed, lwm, originVars, node, clientVars>>
+    /\ UNCHANGED <<log, trimmed, lwm, decided, originVars, node, clientVars>>
 
 (* The log is asked to raise the LWM.  What it replies does not count.     *)
 Release(s, byOperator) ==
     /\ s <= Len(log)
     /\ ~byOperator => \E agreed \in settings : ~agreed.isManual
     /\ lwm' = Max({lwm, s})
-    /\ UNCHANGED <<log, trimmed, settings, originVars, node, clientVars>>
+    /\ UNCHANGED <<log, trimmed, settings, decided, originVars, node, clientVars>>
 
 Trim(n, s) ==
     /\ s <= Hwm(Known(n))   \* whatever the nodes have applied
     /\ trimmed' = Max({trimmed, s})
-    /\ UNCHANGED <<log, lwm, settings, originVars, node, clientVars>>
+    /\ UNCHANGED <<log, lwm, settings, decided, originVars, node, clientVars>>
 
 (* The log hands out no term twice, even after a restart.                  *)
 Elect(n, t) ==
@@ -308,9 +312,15 @@ MayFind(k, at, found) ==
 
 Read(o, k, at, found) == Accepts(o, at) /\ MayFind(k, at, found) /\ UNCHANGED vars
 
-(* A node reads for itself: a part, which never changes, or the basis of a *)
-(* write, which AppendEntry or Respond checks.                             *)
+(* A node reads for itself, for example a part, which never changes.       *)
 Consult(k, at, found) == MayFind(k, at, found) /\ UNCHANGED vars
+
+(* Write w is decided on this version of key k.  The log must check the    *)
+(* write's entry for conflicts from exactly this sequence number.          *)
+ReadForWrite(w, k, at, version) ==
+    /\ MayFind(k, at, version)
+    /\ decided' = (<<w, k>> :> [at |-> at, version |-> version]) @@ decided
+    /\ UNCHANGED <<log, trimmed, lwm, settings, originVars, node, clientVars>>
 
 -----------------------------------------------------------------------------
 Terms == DOMAIN shipper
@@ -348,6 +358,7 @@ ClientNext ==
     \/ \E o \in DOMAIN request : End(o)
     \/ \E o \in DOMAIN request, s \in Positions : Respond(o, s)
     \/ \E k \in Key, at \in Positions, found \in Positions : Consult(k, at, found)
+    \/ \E w \in Write, k \in Key, at \in Positions, version \in Positions : ReadForWrite(w, k, at, version)
     \/ \E o \in DOMAIN request, k \in Key, at \in Positions, found \in Positions : Read(o, k, at, found)
 
 Next == LogNext \/ ShipperNext \/ NodeNext \/ ClientNext

@@ -145,17 +145,31 @@ Resume ==
     /\ phase' = "run"
     /\ UNCHANGED <<wal, forced, disk, pool, dirty, active, checkpoint, redoing>>
 
+ValueAfter(lsns, p) == LET last == Max({lsn \in lsns : wal[lsn].page = p}) IN IF last = 0 THEN 0 ELSE wal[last].after
+
+(* The pager applies a record or an image to its copy of a page, as a part *)
+(* of Update, Redo or Undo.  The copy never goes back, and has the value   *)
+(* that the WAL gives it at its new LSN.  The old LSN is not compared with *)
+(* `disk', because a power cut may have torn the page's last write.        *)
+MayChangePage(p, oldLsn, newLsn, value) ==
+    /\ newLsn \in oldLsn..Len(wal)
+    /\ value = ValueAfter(Changes \cap 1..newLsn, p)
+
+ChangePage(p, oldLsn, newLsn, value) == MayChangePage(p, oldLsn, newLsn, value) /\ UNCHANGED vars
+
+PageValue == Transaction \cup {0}
+
 Next ==
     \/ \E t \in Transaction, p \in Page : Update(t, p)
     \/ \E t \in Transaction : Commit(t) \/ Undo(t) \/ Abort(t)
     \/ \E p \in Page : Flush(p)
+    \/ \E value \in PageValue, p \in Page, oldLsn \in 0..Len(wal), newLsn \in 0..Len(wal) :
+           ChangePage(p, oldLsn, newLsn, value)
     \/ Force \/ Checkpoint \/ Crash \/ Analyse \/ Redo \/ Resume
 
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-ValueAfter(lsns, p) == LET last == Max({lsn \in lsns : wal[lsn].page = p}) IN IF last = 0 THEN 0 ELSE wal[last].after
-
 Committed == {lsn \in Of("update") : \E c \in Of("commit") : wal[c].transaction = wal[lsn].transaction}
 
 (* However often recovery was interrupted, it ends in the same state.      *)

@@ -24,9 +24,8 @@ Writes(k, s) == SelectSeq([i \in 1..s |-> i], LAMBDA i : log[i].key = k)
 
 RecordBasis ==
     IF log' = log THEN UNCHANGED basis
-    ELSE LET entry == log'[Len(log')] IN
-         \E readAt \in Blind..Len(log), knownAbove \in 0..trimmed :
-             AppendEntry(entry, readAt, knownAbove) /\ basis' = Append(basis, Newest(entry.key, readAt))
+    ELSE LET id == <<log'[Len(log')].write, log'[Len(log')].key>>
+         IN  basis' = Append(basis, IF id \in DOMAIN decided /\ ~IsPart(id[2]) THEN decided[id].version ELSE 0)
 
 (* A step that changes nothing may be any of the possible responses.  Only *)
 (* followers and reads of the past are exempt from linearizability.        *)
@@ -52,8 +51,8 @@ History ==
 Defaults == [followers |-> {}, isManual |-> FALSE]
 
 Bounded ==
-    /\ log # <<>> \/ Terms # {} => settings = {Defaults}
-    /\ Len(log) <= LogMax /\ Len(manifests) <= VersionMax
+    /\ log # <<>> \/ Terms # {} \/ DOMAIN decided # {} => settings = {Defaults}
+    /\ Len(log) + Cardinality(DOMAIN decided) <= LogMax /\ Len(manifests) <= VersionMax
     /\ \A t \in Terms : shipper[t].numbered <= RunsMax
     /\ \A m \in sent : m.version \in (Len(manifests) + 1)..VersionMax   \* no other request can land
 
@@ -62,6 +61,11 @@ NoTrim == UNCHANGED trimmed
 IdleNodes == UNCHANGED node
 IdleClients == UNCHANGED <<clientVars, promised>>
 NoAcknowledgements == UNCHANGED promised
+
+(* A writer reads the end of the log before any other step.                *)
+EagerWriter ==
+    /\ DOMAIN decided = {} /\ Len(log) < LogMax => DOMAIN decided' # {}
+    /\ \A read \in Range(decided') : read.at = Len(log)
 
 IsPlain(entry) == ~entry.isTombstone /\ entry.parts = {}
 OnlyPlainEntries == \A entry \in Range(log) : IsPlain(entry)
@@ -73,7 +77,7 @@ ColdSpec == Init /\ NoHistory /\ [][Next /\ History]_all
 
 Released(length) ==
     /\ log \in [1..length -> Entry] /\ log[1].key = AnyKey /\ trimmed = 0 /\ lwm = length
-    /\ settings = {Defaults} /\ acked = {} /\ request = <<>> /\ NoHistory
+    /\ settings = {Defaults} /\ decided = <<>> /\ acked = {} /\ request = <<>> /\ NoHistory
 
 (* The log is full, and nothing is shipped.                                *)
 ReleasedSpec ==
@@ -113,7 +117,11 @@ Linearizable == [][Linear!Next]_(Linear!linearVars)
 ReadsAreExact ==
     \A n \in Node, k \in Key : \A at \in Current.floor..node[n].applied : Found(n, Current, k, at) = Newest(k, at)
 
-NoLostUpdate == \A s \in DOMAIN log : ~IsPart(log[s].key) => basis[s] = Newest(log[s].key, s - 1)
+(* A writer finds nothing in place of a tombstone that has expired.        *)
+NoLostUpdate ==
+    \A s \in DOMAIN log :
+        LET replaced == Newest(log[s].key, s - 1)
+        IN  ~IsPart(log[s].key) /\ basis[s] # replaced => basis[s] = 0 /\ log[replaced].isTombstone
 
 (* Whatever has expired, a read finds each object and the parts of its     *)
 (* body.                                                                   *)

@@ -13,7 +13,7 @@ MaySend(t) == Len(manifests) < VersionMax /\ \A m \in sent : m.term # t \/ shipp
 Lands == \E m \in sent : Manifest(m)
 
 Start(entries, released) ==
-    /\ log = entries /\ trimmed = 0 /\ lwm = released /\ settings = {}
+    /\ log = entries /\ trimmed = 0 /\ lwm = released /\ settings = {} /\ decided = <<>>
     /\ stored = {} /\ manifests = <<>> /\ sent = {} /\ shipper = <<>>
     /\ node = [n \in Node |-> Empty]
     /\ acked = {} /\ request = <<>>
@@ -66,7 +66,9 @@ Fails ==
     \/ \E r \in Pending : r.number < RunsMax /\ Drop(r)
     \/ \E t \in Terms : shipper[t].held = NotHeld /\ Len(manifests) < VersionMax /\ Fence(t, Len(manifests))
 
-Grows == Len(log) < LogMax /\ AppendEntry(AnyEntry, Len(log), trimmed)
+Grows ==
+    /\ Len(log) < LogMax
+    /\ ReadForWrite(AnyEntry.write, AnyEntry.key, Len(log), Len(log)) \/ AppendEntry(AnyEntry, Len(log), trimmed)
 
 ProgressSpec == /\ Start(<<>>, 0) /\ [][Works \/ Fails \/ Grows]_vars
                 /\ WF_vars(Works)

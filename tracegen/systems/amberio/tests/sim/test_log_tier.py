@@ -48,7 +48,7 @@ def test_tlc_refuses_heads_that_claim_to_need_no_check_for_conflicts(tmp_path: P
 @pytest.mark.deep
 def test_tlc_refuses_a_write_that_claims_a_later_read_than_it_has_made(tmp_path: Path) -> None:
     call_with(["appends-past-its-read"], simulate, Case(5), RunPaths(tmp_path))
-    assert "s = request[o].least" in refusals_of(check_log(tmp_path / "log.ndjson", MANIFEST))[0].explanation
+    assert "decided[id].at = readAt" in refusals_of(check_log(tmp_path / "log.ndjson", MANIFEST))[0].explanation
 
 
 @pytest.mark.deep
