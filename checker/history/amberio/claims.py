@@ -8,6 +8,9 @@ so a node cannot pass off an old response as a new one.
 Events on fences and on the checkpoint's manifest also name the condition of each write, and the content of a fence.
 Sites agree only through these two objects, so this comparison is what joins the replays of different sites. The log
 must also show each chunk of the checkpoint that a node calls uploaded, and the return of an earlier manifest.
+
+An import may use a response of any age if no register of its path was forgotten. That claim is compared with the
+import's proposal, which the register's replay checks against the states of the replicas.
 """
 
 import math
@@ -128,6 +131,18 @@ class _Upload(msgspec.Struct):
     uploaded: list[tuple[int, str]]
 
 
+class _Write(msgspec.Struct):
+    """The fields of `Import`, and of the `Propose` or `Claim` that has written the imported head."""
+
+    event: str
+    node: str
+    subject: str = ""
+    was_forgotten: bool = False
+    path: str = ""
+    was_generation: int = 0
+    condition_generation: int = 0
+
+
 def check(run: TracedRun) -> Check:
     """Compare what a run's nodes claim to have found at the origin with the origin's log of responses.
 
@@ -158,7 +173,8 @@ def check_site(traces: Path, log: Path) -> Check:
     """Compare one site's events about fences and the checkpoint with the origin's log of responses.
 
     The result has "false-claim" anomalies for events that no response supports. A key that the log never mentions
-    belongs to an origin without a log, so its events are only counted in a note.
+    belongs to an origin without a log, so its events are only counted in a note. The site's imports are compared with
+    their proposals, which needs no log.
 
     Args:
         traces: The directory with the site's trace files.
@@ -184,7 +200,9 @@ def check_site(traces: Path, log: Path) -> Check:
     uploads = run_events(traces, ("UploadSection",), _Upload) if keys else ()
     series = {event.checkpoint for event, _ in compared}
     logged = (upload for upload in uploads if upload.checkpoint in series)
-    false = chain(unanswered, _false_rewinds(events, responses), _false_uploads(logged, responses))
+    false = chain(
+        unanswered, _false_rewinds(events, responses), _false_uploads(logged, responses), _false_imports(traces)
+    )
     others = len(claims) - len(compared)
     return Check(
         RUN,
@@ -245,6 +263,22 @@ def _false_uploads(uploads: Iterable[_Upload], responses: Sequence[LoggedRespons
             at = bisect_left(stored, start)
             if not any(key.startswith(start) for key in stored[at : at + 1]):
                 yield f"{start}: UploadSection of {upload.node} claims this chunk, but the origin has never had it"
+
+
+def _false_imports(traces: Path) -> Iterator[str]:
+    """Yield a message for each import that wrongly claims that its path's register cannot have been forgotten.
+
+    An import is conditional on the generation that its node saw before the lookup. If the proposal finds exactly that
+    generation, nothing was written in between. A forgotten register leaves a higher one, the floor of its slot.
+    A node proposes one change of a path at a time, so the proposal is its last one for the path.
+    """
+    paths = {each.subject for each in run_events(traces, ("Import",), _Write)}
+    is_unwritten: dict[tuple[str, str], bool] = {}
+    for each in run_events(traces, ("Propose", "Claim", "Import"), _Write) if paths else ():
+        if each.path in paths:
+            is_unwritten[each.node, each.path] = each.was_generation == each.condition_generation
+        elif each.event == "Import" and not each.was_forgotten and not is_unwritten.get((each.node, each.subject)):
+            yield f"{each.subject}: Import of {each.node} claims that nothing was forgotten, but no proposal shows that"
 
 
 def _read_log(log: Path) -> list[LoggedResponse]:

@@ -20,6 +20,13 @@ def looked_up(path: str, etag: str | None) -> Records:
     return Records([], [ask], responses=[LoggedResponse("n1", "x", "cluster/run/k", "e1")])
 
 
+def imported(*found: int, was_forgotten: bool = False) -> Records:
+    """Return a run that imports a path which had no register, after proposals that have found these generations."""
+    proposals = [{"event": "Propose", "path": "run/k", "was_generation": each} for each in found]
+    event = {"event": "Import", "subject": "run/k", "was_forgotten": was_forgotten}
+    return Records([], [*proposals, event], responses=[LoggedResponse("n1", "x", "cluster/run/k", "e1")])
+
+
 def saved(etags: str, *chunks: str, **of_read: object) -> Records:
     """Return a run that reads the manifest, and calls these chunks uploaded.
 
@@ -39,6 +46,8 @@ STAGE = OriginEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k"
 THEIRS = Arrival(ONE.key, None, "e1", is_foreign=True)
 
 WRONG = {
+    "an import that denies the floor which it has found": imported(0, 2),
+    "an import without a proposal": imported(),
     "a chunk that never arrived": saved("a", "lost"),
     "a rewind that never happened": saved("abb", is_rewound=True),
     "a rewind without a response": saved("aba", is_rewound=True, at_origin=None),

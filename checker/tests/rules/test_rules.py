@@ -24,6 +24,11 @@ def test_a_rewind_and_a_chunk_that_the_log_shows_are_accepted(tmp_path: Path) ->
     assert arrivals.saved("aba", "stored", is_rewound=True).checker_in(tmp_path)() == []
 
 
+@pytest.mark.parametrize("floor", [0, 2])
+def test_an_import_that_agrees_with_its_proposal_is_accepted(floor: int, tmp_path: Path) -> None:
+    assert arrivals.imported(floor, was_forgotten=floor > 0).checker_in(tmp_path)() == []
+
+
 def test_a_rule_is_found_in_the_source_and_is_weak_only_while_it_is_tried() -> None:
     history = histories.WRONG["a client that does two things at once"]
     (weakening,) = (each for each in weakenings([clients]) if "it began before" in each.name)
