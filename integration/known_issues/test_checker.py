@@ -1,6 +1,5 @@
 """The right behaviour for the checker's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
 
-import json
 import string
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -9,13 +8,10 @@ import pytest
 
 from checker.history import Anomaly, Model, Operation, check_history
 from checker.tests.history.test_command import of_keys
-from checker.tests.support import refusals_of
 from integration.traces.recombination import write
 from integration.traces.test_moves import FINISHED, MOVING, MoveBuilder, refused_events
 from integration.traces.test_pieces import in_pieces
 from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
-from tracegen.systems.amberio import CACHE_MANIFEST_NAME
-from tracegen.systems.amberio.checking import check_log
 from tracegen.systems.amberio.scripting import expect
 
 pytestmark = pytest.mark.gate
@@ -62,22 +58,3 @@ def test_a_slot_cannot_be_received_before_its_source_has_entered_the_move(tmp_pa
     trace.enter("n4", FINISHED)
     trace.read("n1")
     assert trace.path in refused_events(tmp_path, [trace])
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The cache's replay believes that an answer may be stale")
-def test_an_expired_answer_is_refused_if_the_bucket_serves_nothing_stale(tmp_path: Path) -> None:
-    common = {"node": "n1", "key": "k", "term": 1, "replicas": ["n1"], "object": "a", "headers": "*"}
-    miss = {"request": "miss", "max_age_ms": 0, "at_ms": 0, "installs": True}
-    hit = {"request": "hit", "max_age_ms": 9000, "at_ms": 5000, "is_list": False, "may_be_stale": True}
-    events: list[dict[str, object]] = [
-        {"event": "SetTtl", "ttl_ms": 1000, "serves_stale": False},
-        *(
-            miss | {"event": each}
-            for each in ("Begin", "Route", "Note", "Dispatch", "Ask", "Route", "Publish", "Store")
-        ),
-        *(hit | {"event": each} for each in ("Begin", "Route", "Read", "Answer")),
-    ]
-    (log := tmp_path / "cache.ndjson").write_text("".join(json.dumps(common | each) + "\n" for each in events))
-    verdict = check_log(log, CACHE_MANIFEST_NAME)
-    expect("whether the trace was checked", verdict.status in ("accepted", "refused"), True)
-    assert refusals_of(verdict)

@@ -37,7 +37,7 @@ from tracegen.systems.amberio.operators.operator import Operator
 from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY, location
 from tracegen.systems.amberio.scenario import AmberioScenario, SharedOriginShape
 from tracegen.systems.amberio.scripting import BrokenPromise, expect, texts, until
-from tracegen.systems.amberio.shared_origin.buckets import attach_traced
+from tracegen.systems.amberio.shared_origin.trace import HarnessTrace
 from tracegen.systems.amberio.system import Amberio
 
 FRESH, EXPIRED, WRITE_BACK = "fresh", "expired", "write-back"
@@ -91,7 +91,7 @@ class OutageWorkload(Workload):
         self._results.mkdir()
         await self._operator.await_health(*self._cluster.nodes)
         for bucket, settings in BUCKETS.items():
-            await attach_traced(self._operator, self._context, bucket, **location(f"{bucket}/"), **settings)
+            await HarnessTrace(self._context).attach(self._operator, bucket, **location(f"{bucket}/"), **settings)
             await self._operator.await_transfer(bucket)
             await self._operator.call("admin:PinCache", bucket=bucket, prefix="")
             await self._operator.call("admin:WarmCache", bucket=bucket, prefix="")

@@ -43,16 +43,20 @@ EXTENDS Integers, FiniteSets, TLC
 
 CONSTANTS
     Node,
+    Client,                                      \* each makes one read or list
     Object, Headers,                             \* the two parts of a State
     Request, TermNumber, Generation, Time, Age   \* sets of numbers
 
 VARIABLES
-    ttl,        \* the TTL that the operator has given the bucket
-    replicas,   \* [term -> the nodes that keep the index in that term]
-    node,       \* [Node -> what it has of the key]
-    request     \* [id -> a read of the index, or an exchange with the origin]
+    ttl,          \* the TTL that the operator has given the bucket
+    servesStale,  \* whether the operator allows responses from expired entries
+    waiting,      \* [client -> the requests that have begun since it called]
+    replicas,     \* [term -> the nodes that keep the index in that term]
+    node,         \* [Node -> what it has of the key]
+    request       \* [id -> a read of the index, or an exchange with the origin]
 
-vars == <<ttl, replicas, node, request>>
+settings == <<ttl, servesStale>>
+vars == <<settings, waiting, replicas, node, request>>
 
 Max(S) == CHOOSE x \in S : \A y \in S : y <= x
 Term == Max(DOMAIN replicas \cup {0})
@@ -72,11 +76,13 @@ NoResponse == [object |-> Unknown, headers |-> Unseen]
 (* neither evictions, nor which entry `onDisk' a power cut brings back.    *)
 Init ==
     /\ node = [n \in Node |-> [process |-> 1, generation |-> 0, entries |-> {}, onDisk |-> {}, pending |-> {}]]
-    /\ ttl = 0 /\ replicas = <<>> /\ request = <<>>
+    /\ ttl = 0 /\ servesStale = FALSE /\ waiting = <<>> /\ replicas = <<>> /\ request = <<>>
 
 -----------------------------------------------------------------------------
 (* The operator sets the TTL, once.  Until then, no entry is fresh.        *)
-SetTtl(age) == ttl = 0 /\ ttl' = age /\ UNCHANGED <<replicas, node, request>>
+SetTtl(age, allowsStale) ==
+    /\ ttl = 0 /\ ttl' = age /\ servesStale' = allowsStale
+    /\ UNCHANGED <<waiting, replicas, node, request>>
 
 (* A new term begins.  Entries count only in their own term, because the   *)
 (* majorities of two terms need not overlap.  So any nodes will do, as     *)
@@ -84,14 +90,15 @@ SetTtl(age) == ttl = 0 /\ ttl' = age /\ UNCHANGED <<replicas, node, request>>
 Reassign(t, nodes) ==
     /\ t \notin DOMAIN replicas
     /\ replicas' = replicas @@ (t :> nodes)
-    /\ UNCHANGED <<ttl, node, request>>
+    /\ UNCHANGED <<settings, waiting, node, request>>
 
 (* The coordinator fixes the age below which the request accepts entries.  *)
 Begin(r, maxAge) ==
     /\ r \notin DOMAIN request
     /\ request' = request @@ (r :> [oldest |-> Term, terms |-> {}, maxAge |-> maxAge, reports |-> {},
                                     notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse, stored |-> {}])
-    /\ UNCHANGED <<ttl, replicas, node>>
+    /\ waiting' = [c \in DOMAIN waiting |-> waiting[c] \cup {r}]
+    /\ UNCHANGED <<settings, replicas, node>>
 
 (* A read of the register returns a term that was current at some time     *)
 (* since the request began, or since the origin responded.                 *)
@@ -99,7 +106,7 @@ Route(r, t) ==
     /\ r \in DOMAIN request /\ t \in DOMAIN replicas
     /\ t >= request[r].oldest
     /\ request' = [request EXCEPT ![r].terms = @ \cup {t}]
-    /\ UNCHANGED <<ttl, replicas, node>>
+    /\ UNCHANGED <<settings, waiting, replicas, node>>
 
 Terms(r) == IF r \in DOMAIN request THEN request[r].terms ELSE {}
 
@@ -116,16 +123,20 @@ MayReport(n, t, state, horizon) ==
 Read(r, n, t, state, now) ==
     /\ t \in Terms(r)
     /\ MayReport(n, t, state, now - request[r].maxAge)
-    /\ request' = [request EXCEPT ![r].reports = @ \cup {[node |-> n, term |-> t, state |-> state]}]
-    /\ UNCHANGED <<ttl, replicas, node>>
+    /\ request' = [request EXCEPT ![r].reports = @ \cup
+           {[node |-> n, term |-> t, state |-> state, isFresh |-> MayReport(n, t, state, now - ttl)]}]
+    /\ UNCHANGED <<settings, waiting, replicas, node>>
 
-MayAnswer(r, state) ==
+Agree(r, reports, state) ==
     \E t \in Terms(r) :
-        LET agreeing == {report \in request[r].reports : report.term = t /\ Implies(report.state, state)}
+        LET agreeing == {report \in reports : report.term = t /\ Implies(report.state, state)}
         IN  IsMajority({report.node : report \in agreeing}, t)
 
-(* A client is answered from the index.  Unless the answer is marked as    *)
-(* possibly stale, the request must have observed the TTL.                 *)
+MayAnswer(r, state) == Agree(r, request[r].reports, state)
+
+(* The index answers its node.  Unless the answer is marked as possibly    *)
+(* stale, the request must have observed the TTL.  The mark does not       *)
+(* excuse a response to a client: see Receive.                             *)
 MayAnswerAsFresh(r, state) == MayAnswer(r, state) /\ request[r].maxAge <= ttl
 
 Answer(r, state, mayBeStale) ==
@@ -141,20 +152,20 @@ Note(x, n, t, now) ==
        ELSE /\ t \in Terms(x)
             /\ request' = [request EXCEPT ![x].notes = (n :>
                    [term |-> t, process |-> node[n].process, generation |-> node[n].generation, at |-> now]) @@ @]
-    /\ UNCHANGED <<ttl, replicas, node>>
+    /\ UNCHANGED <<settings, waiting, replicas, node>>
 
 (* The request leaves for the origin, which may execute it from now on.    *)
 Dispatch(x) ==
     /\ x \in DOMAIN request /\ ~request[x].isSent
     /\ request' = [request EXCEPT ![x].isSent = TRUE]
-    /\ UNCHANGED <<ttl, replicas, node>>
+    /\ UNCHANGED <<settings, waiting, replicas, node>>
 
 (* The response arrives.  The coordinator must now route again, as a new   *)
 (* term may have begun.                                                    *)
 Ask(x, response) ==
     /\ x \in DOMAIN request /\ request[x].isSent /\ request[x].response = NoResponse
     /\ request' = [request EXCEPT ![x].response = response, ![x].oldest = Term, ![x].terms = {}]
-    /\ UNCHANGED <<ttl, replicas, node>>
+    /\ UNCHANGED <<settings, waiting, replicas, node>>
 
 IsUnchanged(x, n) ==
     /\ n \in DOMAIN request[x].notes
@@ -175,7 +186,7 @@ Publish(x, n, installs) ==
     /\ x \in DOMAIN request /\ request[x].response # NoResponse
     /\ installs => MayInstall(x, n)
     /\ node' = [node EXCEPT ![n].generation = @ + 1, ![n].pending = @ \cup {[exchange |-> x, installs |-> installs]}]
-    /\ UNCHANGED <<ttl, replicas, request>>
+    /\ UNCHANGED <<settings, waiting, replicas, request>>
 
 (* The parts of these entries that a response does not contradict.         *)
 Agreed(entries, response) ==
@@ -204,7 +215,7 @@ Store(x, n, isSynced) ==
                                        ![n].onDisk = IF isSynced THEN new ELSE @ \cup new]
     /\ MustSync(x, n) => isSynced
     /\ request' = [request EXCEPT ![x].stored = @ \cup {n}]
-    /\ UNCHANGED <<ttl, replicas>>
+    /\ UNCHANGED <<settings, waiting, replicas>>
 
 (* May a client learn what the origin has said?  If the replicas' disks    *)
 (* fail, a term that began after the response does as well as a majority.  *)
@@ -219,7 +230,32 @@ Show(x) == MayShow(x) /\ UNCHANGED vars
 End(r) ==
     /\ \A n \in Node : \A update \in node[n].pending : update.exchange # r
     /\ request' = [other \in DOMAIN request \ {r} |-> request[other]]
-    /\ UNCHANGED <<ttl, replicas, node>>
+    /\ waiting' = [c \in DOMAIN waiting |-> waiting[c] \ {r}]
+    /\ UNCHANGED <<settings, replicas, node>>
+
+-----------------------------------------------------------------------------
+(* A client sends a read or a list.  Call and Receive are the client's own *)
+(* steps, so no node has a say in their arguments.                         *)
+Call(c) ==
+    /\ c \notin DOMAIN waiting
+    /\ waiting' = waiting @@ (c :> {})
+    /\ UNCHANGED <<settings, replicas, node, request>>
+
+(* The response comes from a request that began after the call.  Expired   *)
+(* entries count only if the bucket serves them, and the client is told    *)
+(* that the response is stale.                                             *)
+MayReceive(c, object, isToldStale) ==
+    \E r \in waiting[c] :
+        LET usable == {report \in request[r].reports : report.isFresh \/ (servesStale /\ isToldStale)}
+        IN  \/ Agree(r, usable, [object |-> object, headers |-> Unknown])
+            \/ MayShow(r) /\ request[r].response.object = object
+
+(* The object is Unknown if the client learns nothing about the key.       *)
+Receive(c, object, isToldStale) ==
+    /\ c \in DOMAIN waiting
+    /\ object # Unknown => MayReceive(c, object, isToldStale)
+    /\ waiting' = [other \in DOMAIN waiting \ {c} |-> waiting[other]]
+    /\ UNCHANGED <<settings, replicas, node, request>>
 
 -----------------------------------------------------------------------------
 (* The entry is evicted, or the node stops tracking the key's generation.  *)
@@ -227,17 +263,19 @@ End(r) ==
 Drop(n, floor) ==
     /\ floor >= node[n].generation
     /\ \E left \in SUBSET node[n].entries : node' = [node EXCEPT ![n].generation = floor, ![n].entries = left]
-    /\ UNCHANGED <<ttl, replicas, request>>
+    /\ UNCHANGED <<settings, waiting, replicas, request>>
 
 (* A kill or a power cut.  Entries stay valid, but notes do not.           *)
 Restart(n) ==
     /\ node' = [node EXCEPT ![n].process = @ + 1, ![n].generation = 0, ![n].entries = node[n].onDisk, ![n].pending = {}]
-    /\ UNCHANGED <<ttl, replicas, request>>
+    /\ UNCHANGED <<settings, waiting, replicas, request>>
 
 -----------------------------------------------------------------------------
 Next ==
     \/ \E t \in TermNumber, nodes \in SUBSET Node : Reassign(t, nodes)
-    \/ \E age \in Age : SetTtl(age)
+    \/ \E age \in Age, allowsStale \in BOOLEAN : SetTtl(age, allowsStale)
+    \/ \E c \in Client : Call(c)
+    \/ \E c \in Client, object \in Object, isToldStale \in BOOLEAN : Receive(c, object, isToldStale)
     \/ \E r \in Request, maxAge \in Age : Begin(r, maxAge)
     \/ \E r \in DOMAIN request :
            \/ \E t \in TermNumber : Route(r, t)

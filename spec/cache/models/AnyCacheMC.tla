@@ -17,12 +17,13 @@ CONSTANTS
 
 VARIABLES
     current,    \* the number of the origin's version
+    called,     \* [waiting client -> the time of its call]
     begun,      \* the ids that requests have had
     asked,      \* [exchange -> the version of its response; before that, the origin's when it was sent]
     shown,      \* the newest versions that clients had seen, at all and with headers, when a request last ended
     required    \* [reader -> the time when it began, and what clients had seen by then]
 
-history == <<begun, asked, shown, required>>
+history == <<called, begun, asked, shown, required>>
 all == <<vars, current, history>>
 
 Replaced == <<"a", "b">>
@@ -76,6 +77,7 @@ Seen ==
 Dated(seen) == seen @@ [at |-> TimeOf(current)]
 
 History ==
+    /\ called' = [c \in DOMAIN waiting' |-> IF c \in DOMAIN waiting THEN called[c] ELSE TimeOf(current)]
     /\ begun' = begun \cup DOMAIN request'
     /\ asked' = [x \in Sent' |-> CASE x \notin Sent -> current
                                    [] x \in Responded' \ Responded -> Max(Sources(x))
@@ -88,16 +90,22 @@ AnyNext == (Next /\ OriginIsConsistent /\ ClocksAreRight /\ UNCHANGED current /\
 -----------------------------------------------------------------------------
 Bounded ==
     /\ begun # {} => ttl > 0
+    /\ Client = {} => ~servesStale
     /\ Cardinality(DOMAIN request) <= ConcurrentMax
     /\ \A n \in Node : node[n].generation <= GenerationMax /\ node[n].process <= ProcessMax
     /\ \A r \in DOMAIN request :
            IF r \in Readers THEN DOMAIN request[r].notes = {} /\ r \notin Sent
            ELSE request[r].reports = {} /\ request[r].maxAge = Min(Age)
 
+(* The TTL is short, and clients call once the object is replaced.         *)
+LateClients ==
+    /\ begun # {} => ttl = 1 /\ replicas = <<Node>>
+    /\ DOMAIN waiting # {} => current > 1
+
 IdsAreConsecutive == DOMAIN request' \ DOMAIN request \subseteq {Cardinality(begun) + 1}
 
 StartsAt(version) ==
-    /\ current = version /\ begun = DOMAIN request /\ asked = <<>>
+    /\ current = version /\ begun = DOMAIN request /\ asked = <<>> /\ called = <<>>
     /\ shown = [listed |-> 1, described |-> 1] /\ required = [r \in Readers \cap begun |-> Dated(shown)]
 
 ColdSpec == Init /\ StartsAt(1) /\ [][AnyNext]_all
@@ -109,13 +117,15 @@ Warm(t) ==
 
 (* All nodes have the first version, which the origin has replaced.        *)
 WarmSpec ==
-    /\ ttl = 1 /\ replicas = <<Node>> /\ node = [n \in Node |-> Warm(1)] /\ request = <<>>
+    /\ ttl = 1 /\ servesStale = FALSE /\ waiting = <<>>
+    /\ replicas = <<Node>> /\ node = [n \in Node |-> Warm(1)] /\ request = <<>>
     /\ StartsAt(2) /\ [][AnyNext]_all
 
 (* Likewise, but the index has moved from n1 to n2, and two requests from  *)
 (* the first term are still in progress.                                   *)
 MovedSpec ==
-    /\ ttl = 1 /\ replicas = <<{"n1"}, {"n2"}>> /\ node = [n1 |-> Warm(1), n2 |-> Warm(2)]
+    /\ ttl = 1 /\ servesStale = FALSE /\ waiting = <<>>
+    /\ replicas = <<{"n1"}, {"n2"}>> /\ node = [n1 |-> Warm(1), n2 |-> Warm(2)]
     /\ request = [r \in 1..2 |-> [oldest |-> 1, terms |-> {1}, maxAge |-> 1, reports |-> {},
                                   notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse, stored |-> {}]]
     /\ StartsAt(2) /\ [][AnyNext]_all
@@ -142,6 +152,15 @@ FreshUnlessMarked ==
         MayAnswerAsFresh(r, Listed(old)) =>
             \E v \in 1..current : Listed(v) = Listed(old) /\ TimeOf(v) > required[r].at - ttl
 
+(* If the origin replaced an object a TTL or more before a client's call,  *)
+(* the client gets it only as stale, from a bucket that allows this.       *)
+StaleOnlyByConsent ==
+    \A c \in DOMAIN waiting, object \in Object \ {Unknown}, isToldStale \in BOOLEAN :
+        MayReceive(c, object, isToldStale) =>
+            \/ \E v \in 1..current : Versions[v] = object /\ TimeOf(v) > called[c] - ttl
+            \/ servesStale /\ isToldStale
+
+THEOREM NoClientGetsAStaleObjectUnawares == ColdSpec => []StaleOnlyByConsent
 THEOREM NoStepsLeadToAnUnmarkedStaleAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []FreshUnlessMarked
 THEOREM NoStepsLeadToAnOlderAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []NeverOlder
 THEOREM NoStepsLeadToAnExpiredReport == ColdSpec \/ WarmSpec \/ MovedSpec => []WithinHorizon

@@ -123,7 +123,7 @@ Forget(r) ==
 (* promises more, and an early route is only more out of date.  A replica  *)
 (* does nothing else between Publish and Store.                            *)
 Urgent ==
-    \/ /\ \/ IF ttl # Ttl THEN SetTtl(Ttl) ELSE Reassign(1, CHOOSE nodes \in ReplicaSets : TRUE)
+    \/ /\ \/ IF ttl # Ttl THEN SetTtl(Ttl, ServesStale) ELSE Reassign(1, CHOOSE nodes \in ReplicaSets : TRUE)
           \/ \E r \in DOMAIN request, t \in DOMAIN replicas : Terms(r) = {} /\ Route(r, t)
           \/ \E x \in Exchanges : NoteOrDispatch(x) \/ \E n \in Node : Store(x, n, MustSync(x, n))
        /\ UNCHANGED ghosts

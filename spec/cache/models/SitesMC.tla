@@ -5,21 +5,22 @@
 (***************************************************************************)
 EXTENDS Integers, Sequences
 
-CONSTANTS Node, Object, Headers, Request, TermNumber, Generation, Time, Age
+CONSTANTS Node, Client, Object, Headers, Request, TermNumber, Generation, Time, Age
 CONSTANTS Kinds, Events, ReplicaSets, ETag, Ttl, ServesStale, RequestsMax, ConcurrentMax, EventsMax
 
 VARIABLES
     origin, now,
-    ttl, replicas, node, request, client, shown, spent,
-    ttl2, replicas2, node2, request2, client2, shown2, spent2
+    ttl, servesStale, waiting, replicas, node, request, client, shown, spent,
+    ttl2, servesStale2, waiting2, replicas2, node2, request2, client2, shown2, spent2
 
 Text == STRING
 
-here == <<ttl, replicas, node, request, client, shown, spent>>
-there == <<ttl2, replicas2, node2, request2, client2, shown2, spent2>>
+here == <<ttl, servesStale, waiting, replicas, node, request, client, shown, spent>>
+there == <<ttl2, servesStale2, waiting2, replicas2, node2, request2, client2, shown2, spent2>>
 
 Here == INSTANCE CacheMC
-There == INSTANCE CacheMC WITH ttl <- ttl2, replicas <- replicas2, node <- node2, request <- request2,
+There == INSTANCE CacheMC WITH ttl <- ttl2, servesStale <- servesStale2, waiting <- waiting2,
+                               replicas <- replicas2, node <- node2, request <- request2,
                                client <- client2, shown <- shown2, spent <- spent2
 
 Init == Here!MCInit /\ There!MCInit

@@ -11,9 +11,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from checker.history.amberio.shared_cache import VERSION
-from impl.origin.index.trace import age_ms
-from impl.protocol.key_ranges import below
-from impl.tracing.tracer import SharedTrace
 from tracegen.core.calling import together
 from tracegen.core.cluster import ControlledOrigin, Outage, PluginCluster
 from tracegen.core.workload import LoadPhase, RunContext, Workload
@@ -54,16 +51,6 @@ RARE: Final = 0.02
 """The factor for the weight of the requests that a period all but leaves out."""
 
 
-async def attach_traced(operator: Operator, context: RunContext, bucket: str, **settings: Any) -> None:
-    """Attach a bucket to an origin, and add its `ttl_s`, if given, to the cache's trace (`SetTtl` in Cache.tla)."""
-    attachment = await operator.call("admin:AttachOrigin", bucket=bucket, **settings)
-    keys = below(attachment["origin"]["id"] + "/")
-    with context.paths.cache_trace.open("ab", buffering=0) as file:
-        SharedTrace(file.write, context.cluster.nodes[0]).emit(
-            "SetTtl", key=[{"start": keys.start, "stop": keys.stop}], ttl_ms=age_ms(settings.get("ttl_s", 0))
-        )
-
-
 class _Period(NamedTuple):
     """A time with one mix of requests. It ends at `end_us`, or when the number of healed faults is not `healed`."""
 
@@ -89,7 +76,6 @@ class SharedBucketClients(Workload):
         self._scenario, self._origin, self._load = scenario, scenario.shared_origin, scenario.workload
         self._cluster, self._recorder = context.cluster, context.recorder
         self._operator = Operator(deployment)
-        self._context = context
         self._mutants = mutants
         self._rng = rng = random.Random(f"{scenario.seed}/shared")
         self._healed = context.faults
@@ -109,7 +95,7 @@ class SharedBucketClients(Workload):
         for site in SITES:
             settings: dict[str, Any] = {"ttl_s": self._origin.ttl_s, "serves_stale": self._origin.serves_stale}
             settings |= self._events.settings(site) if self._events else {}
-            await attach_traced(self._operator, self._context, site, **location(KEY_PREFIX), **settings)
+            await self._requests.trace.attach(self._operator, site, **location(KEY_PREFIX), **settings)
 
     async def run(self, phase: LoadPhase) -> None:
         rng, clock, load = self._rng, self._recorder.clock, self._load

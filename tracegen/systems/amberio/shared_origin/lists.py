@@ -102,7 +102,8 @@ class Page:
         for key, entry in self._objects:
             if not key.startswith(GUARDED):
                 modified_s = int(datetime.fromisoformat(entry.findtext("{*}LastModified", "")).timestamp())
-                yield "list", key, {"etag": entry.findtext("{*}ETag", "").strip('"'), "modified_s": modified_s}
+                etag, size_bytes = entry.findtext("{*}ETag", "").strip('"'), int(entry.findtext("{*}Size", ""))
+                yield "list", key, {"etag": etag, "size_bytes": size_bytes, "modified_s": modified_s}
         for folder in (each for each in self._folders if not each.startswith(GUARDED)):
             yield FOLDER, folder, {"etag": SOME_OBJECT}
         omitted = {key: folder for key, folder in self._folder_of.items() if self._omits(folder or key)}

@@ -27,6 +27,7 @@ from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.systems.amberio.scripting import completion, texts, xml
 from tracegen.systems.amberio.shared_origin.lists import Listing, Page, Shown, draw_keys, draw_prefix
+from tracegen.systems.amberio.shared_origin.trace import HarnessTrace
 
 DIRECT: Final = "origin"
 STAMP: Final = f"x-amz-meta-{GENERATION}"
@@ -88,6 +89,7 @@ class Requests:
         nemeses: The kinds of fault in the run, which excuse some statuses.
         problems: A message for each response that is wrong in itself.
         is_origin_reachable: Whether there are no faults, and every node has reached the origin since the last one.
+        trace: The harness's part of the cache's trace. Buckets must be attached through it.
     """
 
     def __init__(
@@ -98,6 +100,7 @@ class Requests:
         self.nemeses = {fault.nemesis for fault in scenario.faults}
         self.problems: list[str] = []
         self.is_origin_reachable = False
+        self.trace = HarnessTrace(context)
         self._origin, self._load, self._rng = scenario.shared_origin, scenario.workload, rng
         self._cluster, self._recorder, self._to_origin = context.cluster, context.recorder, deployment.origin_connection
         self._numbers = itertools.count(1)
@@ -213,18 +216,24 @@ class Requests:
         node = DIRECT if client.site == DIRECT else client.node or self._rng.choice(self._cluster.nodes)
         invoke_us, response = self._recorder.clock.now_us(), None
         shown: list[Shown] = [(request.function, key, {}) for key in request.batch or [request.key] if key]
-        try:
-            response = await self._send(client, node, request)
-        except (NotSent, Lost) as failure:
-            outcome, error = "failed" if isinstance(failure, NotSent) else "unknown", str(failure)
-        else:
-            outcome, error = self._outcome(request, response)
-            if outcome == "ok" and request.function not in ("", "delete"):
-                shown = list(self._shown(request, response))
-        source = response.headers.get(_CACHE) if response else None
+        with self.trace.call(client.site, self._keys_read_by(request)) as received:
+            try:
+                response = await self._send(client, node, request)
+            except (NotSent, Lost) as failure:
+                outcome, error = "failed" if isinstance(failure, NotSent) else "unknown", str(failure)
+            else:
+                outcome, error = self._outcome(request, response)
+                if outcome == "ok" and request.function not in ("", "delete"):
+                    shown = list(self._shown(request, response))
+            source = response.headers.get(_CACHE) if response else None
+            staleness = {"is_stale": True} if source == b"stale" else {}
+            for function, key, result in shown if outcome == "ok" and source != b"bypass" else ():
+                # The lists of some origins prove no absence, so nodes do not publish the keys that those omit.
+                if function == "read" or (function == "list" and (result or source == b"hit")):
+                    received[key] = result | staleness
         common = {"client": client.name, "node": node, "outcome": outcome, "error": error}
         times = {"invoke_us": invoke_us, "return_us": self._recorder.clock.now_us()}
-        argument, staleness = request.argument | {"site": client.site}, {"is_stale": True} if source == b"stale" else {}
+        argument = request.argument | {"site": client.site}
         if self.is_origin_reachable and times["return_us"] - invoke_us < SLOW_ORIGIN_US:
             argument["is_origin_reachable"] = True
         for function, key, result in shown if request.function else ():
@@ -232,6 +241,11 @@ class Requests:
         if request.listing and source != b"hit":
             self._record_renewal(client, request.listing.prefix, invoke_us, is_over=source == b"miss")
         return response
+
+    def _keys_read_by(self, request: _Request) -> list[str]:
+        if request.listing:
+            return [key for key in self.keys if key.startswith(request.listing.prefix)]
+        return [request.key] if request.function == "read" and not request.query else []
 
     def _record_renewal(self, client: Client, prefix: str, invoke_us: int, *, is_over: bool) -> None:
         common = {"client": client.name, "argument": {"site": client.site}, "outcome": "ok" if is_over else "unknown"}
@@ -284,7 +298,8 @@ class Requests:
         if request.method == "GET" and response.body != body[slice(*request.span)]:
             self.problems.append(f"a read of {request.key} with {request.headers} gets other bytes than {etag} has")
         modified_s = int(parsedate_to_datetime(headers["last-modified"]).timestamp())
-        return {"etag": etag, "stamp": stamp, "modified_s": modified_s}
+        size_bytes = int((headers.get("content-range") or headers["content-length"]).rpartition("/")[2])
+        return {"etag": etag, "stamp": stamp, "size_bytes": size_bytes, "modified_s": modified_s}
 
 
 def batch_delete(*entries: str) -> tuple[dict[str, str], bytes]:

@@ -65,6 +65,7 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
         ("read-needs-no-majority", "Answer"),
         ("entry-outlives-its-ttl", "Read"),
         ("hit-uses-the-outage-limit", "Answer"),
+        ("stale-called-a-hit", "Receive"),
     ],
 )
 def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: Path) -> None:
@@ -94,6 +95,28 @@ def test_tlc_refuses_an_entry_whose_term_has_ended_or_whose_note_is_late(
     log.write_text("".join(json.dumps({"node": "n1", "key": "k", "request": "r"} | each) + "\n" for each in events))
     verdict = check_log(log, "spec/cache/manifest.toml")
     assert [each.event.action for each in refusals_of(verdict) if each.event] == refused
+
+
+@pytest.mark.gate
+def test_an_expired_entry_is_served_only_if_the_bucket_allows_it_and_the_client_is_told(tmp_path: Path) -> None:
+    cases = [
+        {"key": "right", "serves_stale": True, "is_stale": True},
+        {"key": "not allowed", "serves_stale": False, "is_stale": True},
+        {"key": "not told", "serves_stale": True, "is_stale": False},
+    ]
+    common = {"node": "n1", "key": cases, "term": 1, "replicas": ["n1"], "object": "a", "headers": "*", "client": 1}
+    miss = {"request": "miss", "max_age_ms": 0, "at_ms": 0, "installs": True}
+    hit = {"request": "hit", "max_age_ms": 9000, "at_ms": 5000, "is_list": False, "may_be_stale": True}
+    exchange = ("Begin", "Route", "Note", "Dispatch", "Ask", "Route", "Publish", "Store")
+    events: list[dict[str, object]] = [
+        {"event": "SetTtl", "ttl_ms": 1000},
+        *(miss | {"event": each} for each in exchange),
+        *(hit | {"event": each} for each in ("Call", "Begin", "Route", "Read", "Answer", "Receive")),
+    ]
+    (log := tmp_path / "cache.ndjson").write_text("".join(json.dumps(common | each) + "\n" for each in events))
+    refusals = refusals_of(check_log(log, "spec/cache/manifest.toml"))
+    refused = {each.key: each.event.action for each in refusals if each.event}
+    assert refused == {"not allowed": "Receive", "not told": "Receive"}
 
 
 def refused_actions(root: Path) -> set[str]:
