@@ -57,11 +57,15 @@ class Process(msgspec.Struct, frozen=True):
 
 
 class SectionVersion(msgspec.Struct, frozen=True):
-    """A version of one section of the cluster's checkpoint at an origin. `content` is a digest of the section."""
+    """A version of one section of the cluster's checkpoint at an origin.
+
+    `content` is a hash of the whole section. `digest` identifies the state of the registers from which it was made.
+    """
 
     name: str
     number: int
     content: str
+    digest: str
 
 
 class _Event(msgspec.Struct, frozen=True, tag=True, tag_field="event", kw_only=True):
@@ -112,6 +116,10 @@ class RememberRefusal(_OfProcess, frozen=True):
     """A node records on its disks that an origin's fence has refused it permission to write."""
 
 
+class FailToRemember(_OfProcess, frozen=True):
+    """A node could not record a fence's refusal, because the write to its disks failed or was cancelled."""
+
+
 class AdmitWrite(_OfProcess, frozen=True):
     """A client's write has passed the check of the origin's fence.
 
@@ -155,8 +163,16 @@ class ServeSite(_OfFence, frozen=True):
     epoch: int
 
 
-class _OfCheckpoint(_Event, frozen=True):
-    checkpoint: Annotated[str, Meta(description="a series of manifests, or the section for which requests wait")]
+class _OfOrigin(_Event, frozen=True):
+    origin: Annotated[str, Meta(description="the id of an exclusive origin")]
+
+
+class _OfCheckpoint(_OfOrigin, frozen=True):
+    checkpoint: Annotated[str, Meta(description="a series of manifests at that origin")]
+
+
+class _OfTables(_Event, frozen=True):
+    checkpoint: Annotated[str, Meta(description="the name of the section with a bucket's tables")]
 
 
 class ReadManifest(_OfCheckpoint, frozen=True):
@@ -213,8 +229,7 @@ class NoteManifest(_OfCheckpoint, frozen=True):
 class RelyOnSettings(_OfCheckpoint, frozen=True):
     """A node stops delaying the write-throughs that need this `generation` of a bucket or of the master keys.
 
-    There is one event for the current checkpoint, and one for each outdated one that no pointer has replaced yet.
-    `saved` is the generation of `register` in that checkpoint, according to the cluster's record.
+    `saved` is the generation of `register` in the current checkpoint, according to the cluster's record.
     """
 
     register: str
@@ -230,21 +245,52 @@ class CollectChunks(_OfCheckpoint, frozen=True):
     garbage: Chunks
 
 
-class DeferRemoval(_OfCheckpoint, frozen=True):
+class LeaveOrigin(_OfOrigin, frozen=True):
+    """A node is about to record in the cluster that the checkpoint is no longer saved at this origin."""
+
+
+class VacateOrigin(_OfOrigin, frozen=True):
+    """A node has made sure that an origin has no manifest of this site's checkpoint.
+
+    `at_origin` is the write of a pointer in its place, or null if the node has left no pointer.
+    """
+
+    at_origin: Exchange | None
+
+
+class AbandonOrigin(_OfOrigin, frozen=True):
+    """A node leaves an outdated checkpoint for the operator to delete, because it cannot write to that origin."""
+
+
+class ListSeries(_OfCheckpoint, frozen=True):
+    """A node has listed the chunks at an origin, and has found some of this series of manifests."""
+
+
+class DeleteSeries(_OfCheckpoint, frozen=True):
+    """A node is about to delete the chunks of a checkpoint that was begun anew, or has moved to another origin."""
+
+
+class DeferRemoval(_OfTables, frozen=True):
     """A node postpones shipping a deletion, because a table saved in the checkpoint may still refer to the object."""
 
     removal: str
 
 
-class BeginSave(_OfCheckpoint, frozen=True):
+class BeginSave(_OfTables, frozen=True):
     """A node begins to save the tables of a bucket in the checkpoint."""
 
 
-class EndSave(_OfCheckpoint, frozen=True):
+class ScanTables(_OfTables, frozen=True):
+    """A node has listed the registers of a bucket's tables. `digest` is "" if there are no tables to save."""
+
+    digest: str
+
+
+class EndSave(_OfTables, frozen=True):
     """A node has saved a bucket's tables, so the checkpoint has all their changes from before `BeginSave`."""
 
 
-class ShipRemoval(_OfCheckpoint, frozen=True):
+class ShipRemoval(_OfTables, frozen=True):
     """A deletion that has waited for the checkpoint may now be shipped."""
 
     removal: str
@@ -303,6 +349,7 @@ SiteEvent = (
     | InspectFence
     | MissFence
     | RememberRefusal
+    | FailToRemember
     | AdmitWrite
     | SendWrite
     | AcknowledgeWrite
@@ -317,8 +364,14 @@ SiteEvent = (
     | NoteManifest
     | RelyOnSettings
     | CollectChunks
+    | LeaveOrigin
+    | VacateOrigin
+    | AbandonOrigin
+    | ListSeries
+    | DeleteSeries
     | DeferRemoval
     | BeginSave
+    | ScanTables
     | EndSave
     | ShipRemoval
     | FinalizeUpgrade

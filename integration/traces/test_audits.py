@@ -141,7 +141,9 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
     "logtiering/manifest": [scripted_log_tier, beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
     "logtiering/recovery": [recoveries],
     "membership/manifest": [handwritten, *incidents("disk-is-swapped-during-a-move")],
-    "recovery/checkpoint": incidents("checkpoint-moves", "checkpoint-is-kept-whole", "replaced-site"),
+    "recovery/checkpoint": incidents(
+        "checkpoint-moves", "checkpoint-is-kept-whole", "replaced-site", "outdated-checkpoint-is-replaced"
+    ),
     "recovery/fence": incidents("replaced-site", "replaced-site-restarts", "old-checkpoint-is-recovered"),
     "register/manifest": [handwritten, simulated("lookups"), *incidents("flush-is-late")],
     "retention/manifest": [*incidents("clock-jumps"), simulated("model-cluster", "locality,object_lock,versioning")],

@@ -22,7 +22,7 @@
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS Cluster,
-          Process,  \* records [cluster, id, disk, may_claim]
+          Process,  \* records [cluster, id, disk, may_claim]; the disk is "" if the process never inspects
           Site,     \* records [id, lineage, epoch]
           Duration  \* the lengths of leases
 
@@ -40,6 +40,7 @@ Content == [owner : Site, state : {"taking", "held", "released"}, lease_ms : Dur
 New == [found |-> Missing,        \* the result of the last ReadFence
         hasWaited |-> FALSE,      \* whether found.lease_ms have passed since its response
         lease_ms |-> 0,           \* the length of the current lease, or 0 if there is none
+        unrecorded |-> "none",    \* or "read" or "inspection" while its refusal is being recorded, or "failed"
         verdict |-> "unchecked"]  \* or "unreachable", "allowed" or "refused"
 
 SiteOf(p) == IF p.cluster \in DOMAIN identity THEN identity[p.cluster] ELSE NoSite
@@ -66,10 +67,17 @@ Identify(c, s) ==
     /\ identity' = (c :> s) @@ identity
     /\ UNCHANGED <<local, remembered, holders, progress>>
 
+(* A process records a refusal before it repeats the step that was refused. Renewals and    *)
+(* inspections run concurrently, so neither waits for the other, and a release for neither. *)
+IsRecording(p, step) == Of(p).unrecorded = step
+Unrecorded(p, f, step) ==
+    IF Allows(f, p) \/ p.disk = "" \/ Of(p).unrecorded \in {"read", "inspection"} THEN Of(p).unrecorded ELSE step
+
 (* The origin answers a renewal with f. A lease counts from before the request. *)
 ReadFence(p, f) ==
+    /\ IsRecording(p, "read") => Grants(f, p)
     /\ Become(p, [Of(p) EXCEPT
-           !.found = f, !.hasWaited = FALSE,
+           !.found = f, !.hasWaited = FALSE, !.unrecorded = Unrecorded(p, f, "read"),
            !.lease_ms = IF Grants(f, p) THEN f.lease_ms ELSE @,
            !.verdict = IF Grants(f, p) THEN "allowed" ELSE IF Allows(f, p) THEN @ ELSE "refused"])
     /\ holders' = IF Grants(f, p) THEN holders \cup {f.owner} ELSE holders
@@ -104,7 +112,9 @@ AcknowledgeWrite(p) == HasLease(p) /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
 InspectFence(p, f) ==
-    /\ Become(p, [Of(p) EXCEPT !.verdict = IF Allows(f, p) THEN "allowed" ELSE "refused"])
+    /\ ~IsRecording(p, "inspection")
+    /\ Become(p, [Of(p) EXCEPT !.verdict = IF Allows(f, p) THEN "allowed" ELSE "refused",
+                               !.unrecorded = Unrecorded(p, f, "inspection")])
     /\ remembered' = IF Allows(f, p) THEN remembered \ {p.disk} ELSE remembered
     /\ UNCHANGED <<identity, holders, progress>>
 
@@ -115,7 +125,13 @@ MissFence(p) ==
 (* A later read may have withdrawn the refusal while it was being written. *)
 RememberRefusal(p) ==
     /\ remembered' = IF Of(p).verdict = "refused" THEN remembered \cup {p.disk} ELSE remembered
-    /\ UNCHANGED <<identity, local, holders, progress>>
+    /\ Become(p, [Of(p) EXCEPT !.unrecorded = "none"])
+    /\ UNCHANGED <<identity, holders, progress>>
+
+(* The write to the disk has failed. The process tries again at the next refusal. *)
+FailToRemember(p) ==
+    /\ Become(p, [Of(p) EXCEPT !.unrecorded = IF @ = "none" THEN @ ELSE "failed"])
+    /\ UNCHANGED <<identity, remembered, holders, progress>>
 
 MayAdmit(p) == Of(p).verdict \in {"allowed", "unreachable"}
 AdmitWrite(p) == MayAdmit(p) /\ UNCHANGED vars
@@ -135,7 +151,7 @@ Next ==
     \/ \E p \in Process, f \in Content \cup {Missing} : ReadFence(p, f) \/ InspectFence(p, f)
     \/ \E p \in Process, f \in Content : WriteFence(p, f)
     \/ \E p \in Process : Expire(p) \/ Wait(p) \/ SendWrite(p) \/ AcknowledgeWrite(p)
-    \/ \E p \in Process : MissFence(p) \/ RememberRefusal(p) \/ AdmitWrite(p) \/ ReadCheckpoint(p)
+    \/ \E p \in Process : MissFence(p) \/ RememberRefusal(p) \/ FailToRemember(p) \/ AdmitWrite(p) \/ ReadCheckpoint(p)
     \/ \E c \in Cluster : RestoreSite(c) \/ OpenSite(c) \/ ServeSite(c)
 
 Spec == Init /\ [][Next]_vars

@@ -113,6 +113,12 @@ FinalizeUpgrade(n) ==
     /\ confirmed' = [confirmed EXCEPT ![n] = @ \cup {n}]
     /\ UNCHANGED <<ofMembers, release, running, version, lost, misread>>
 
+(* A disk takes the new format. The node that has asked for it may have stopped, or may never get the response. *)
+RaiseFormat(n) ==
+    /\ n \in running /\ release[n] = 2 /\ isRequested
+    /\ prepared' = [prepared EXCEPT ![n] = 2]
+    /\ UNCHANGED <<ofMembers, release, running, version, confirmed, isRequested, lost, misread>>
+
 PrepareVersion(n, m) ==
     /\ n \in running /\ prepared[n] = 2
     /\ m \in running /\ release[m] = 2
@@ -145,7 +151,7 @@ Progress ==
 
 Next ==
     \/ Progress
-    \/ \E n \in Node : Stop(n) \/ LoseDisk(n) \/ FinalizeUpgrade(n)
+    \/ \E n \in Node : Stop(n) \/ LoseDisk(n) \/ FinalizeUpgrade(n) \/ RaiseFormat(n)
     \/ \E n \in Node, newest \in {1, 2} : Install(n, newest)
     \/ \E n \in Node, answering \in SUBSET Node : Start(n, answering)
     \/ \E n \in Node, k \in Epoch, members \in SUBSET Node : Enter(n, k, members)
@@ -164,10 +170,13 @@ NoUnknownFormatIsWritten ==
 
 RollbackIsPossibleUntilFinalize == ~isRequested => \A n \in Node : prepared[n] = 1 /\ version[n] <= 1
 
+VersionOnlyRises == [][\A n \in Node : version'[n] < version[n] => LoseDisk(n)]_vars
+
 FinalizingCompletes == <>[](AllUpgraded /\ \E n \in Node : prepared[n] = 2) => <>[](\A n \in Node : version[n] = 2)
 
 THEOREM NoNodeReadsAFormatThatItDoesNotKnow ==
     Spec => [](NoUnknownFrameIsRead /\ NoUnknownDiskIsOpened /\ NoUnknownFormatIsWritten)
 THEOREM EveryNodeCanGoBackUntilFinalize == Spec => []RollbackIsPossibleUntilFinalize
+THEOREM ADiskKeepsItsVersion == Spec => VersionOnlyRises
 THEOREM AnInterruptedFinalizationCompletes == Spec => FinalizingCompletes
 =============================================================================

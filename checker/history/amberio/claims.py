@@ -33,7 +33,7 @@ RESPONSES: Final = "origin-responses.ndjson"
 CACHE_TRACE: Final = "cache.ndjson"
 NOT_COMPARED: Final = "what nodes claim about their origin was not compared with a log of the origin"
 _KINDS: Final = ("Probe", "Ask", "Fetch", "Evict")
-_SITE_KINDS: Final = ("ReadFence", "InspectFence", "WriteFence", "ReadManifest", "PublishManifest")
+_SITE_KINDS: Final = ("ReadFence", "InspectFence", "WriteFence", "ReadManifest", "PublishManifest", "VacateOrigin")
 _NOT_IN_LOG: Final = {
     "Ask": "responses came from a list, from the index or through another node",
     "Fetch": "fetches of pages have no request of their own, or are of recorded versions",

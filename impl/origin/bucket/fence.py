@@ -209,7 +209,8 @@ class OriginFence:
         self._inspection = inspection
         self._inspecting: asyncio.Task[None] | None = None
         self._is_unreachable = False
-        self._is_recorded: bool | None = None
+        self._is_cleared = False
+        """Whether the disks are known to record no refusal."""
         self.is_unchecked = identify is not None
         """Whether this node has yet to read the fence since its start."""
         self.read_failure = ""
@@ -390,16 +391,18 @@ class OriginFence:
         self._set_refusal(refusal)
         self.read_failure = ""
         self.is_unchecked, is_refused = False, bool(refusal)
-        if (inspection := self._inspection) is None or self._is_recorded == is_refused:
+        if (inspection := self._inspection) is None or (self._is_cleared and not is_refused):
             return
+        is_recorded = self._is_cleared = False
         try:
             if await inspection.records.counter(inspection.key) != is_refused:
                 await inspection.records.set_counter(inspection.key, int(is_refused))
-            self._is_recorded = is_refused
-            if is_refused:
-                self.trace.step(events.RememberRefusal)
+            is_recorded, self._is_cleared = True, not is_refused
         except AmberioError as error:  # the next read tries again
             log.warning("the state of the fence is not recorded on disk", reason=str(error))
+        finally:
+            if is_refused:
+                self.trace.step(events.RememberRefusal if is_recorded else events.FailToRemember)
 
     async def _read(self, exchange: str) -> tuple[FenceRecord, str] | tuple[None, None]:
         with in_exchange(exchange):

@@ -85,7 +85,9 @@ class FenceTrace:
             at_origin = events.Exchange(exchange, self._key, etag, replaced or "*") if etag else None
             self._tracer.emit(events.WriteFence(*self._subject, _content(new), _ms(sent_s - self._read_s), at_origin))
 
-    def step(self, kind: type[events.MissFence | events.RememberRefusal | events.AdmitWrite]) -> None:
+    def step(
+        self, kind: type[events.MissFence | events.RememberRefusal | events.FailToRemember | events.AdmitWrite]
+    ) -> None:
         """Record an event that has no fields of its own."""
         if self._is_on:
             self._tracer.emit(kind(*self._subject))

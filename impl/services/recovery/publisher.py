@@ -23,7 +23,7 @@ from impl.origin.definition import SITE_START
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.interface import RoutedNode
-from impl.protocol.site_events import Exchange
+from impl.protocol.site_events import AbandonOrigin, DeleteSeries, Exchange, LeaveOrigin, ListSeries
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, Header, Home, Manifest, Section
@@ -138,8 +138,10 @@ class Publisher:
             if tier is None:
                 return
             saved = record.published.digests.get(name, "")
-            if name not in self.damaged and not record.inherited and saved == await cut.digest(record):
-                return
+            if name not in self.damaged and not record.inherited:
+                self._trace.scan(name, digest := await cut.digest(record))
+                if saved == digest:
+                    return
             base = await self._base(record, tier, may_be_cached=not attempt and name not in self.damaged)
             if first is not None and first.salt == base.manifest.salt:
                 # the second successor of what was current during this call was begun during this call
@@ -189,7 +191,7 @@ class Publisher:
         if tier is None or not record.published.digests:
             return
         # before the manifest is read: a series that begins later is no garbage
-        keys = await store_of(tier).sizes(CHUNKS)
+        keys = await self._list_chunks(tier)
         manifest = (await self._base(record, tier, may_be_cached=False)).manifest
         garbage = [key for key in keys if manifest.sections and not key.startswith(manifest.series)]
         readers = [await self._reader(tier, manifest, name) for name in manifest.sections]
@@ -219,12 +221,15 @@ class Publisher:
 
         If its origin was abandoned or made read-only, the outdated checkpoint is left for the operator to delete.
         """
-        for tier in (await self._resolver.route(f"{outdated.home.bucket}/")).tiers:
-            if _home_at(tier) == outdated.home and _is_writable(tier):
-                try:
-                    await self.vacate(tier, url_of(current))
-                except (OriginChanged, InDoubt):  # another node's pointer, or a late manifest, came first
-                    await self.vacate(tier, url_of(current))
+        tiers = (await self._resolver.route(f"{outdated.home.bucket}/")).tiers
+        writable = [tier for tier in tiers if _home_at(tier) == outdated.home and _is_writable(tier)]
+        for tier in writable:
+            try:
+                await self.vacate(tier, url_of(current))
+            except (OriginChanged, InDoubt):  # another node's pointer, or a late manifest, came first
+                await self.vacate(tier, url_of(current))
+        if not writable:
+            self._trace.origin(AbandonOrigin, outdated.home.origin_id)
         await change_record(
             self._node, lambda now: replace(now, outdated=tuple(each for each in now.outdated if each != outdated))
         )
@@ -238,18 +243,31 @@ class Publisher:
             moved_to: The URL of the checkpoint's current origin, to be left as a pointer, or "" to leave none.
         """
         store = store_of(other)
-        chunks, (stored, etag) = await store.sizes(CHUNKS), await store.manifest()
+        chunks, (stored, etag) = await self._list_chunks(other), await store.manifest()
         record = await read_record(self._node)
-        if record.home == _home_at(other) or (etag is not None and not _is_ours(layout.header_in(stored), record)):
+        if record.home == _home_at(other):
+            return
+        if etag is not None and not _is_ours(layout.header_in(stored), record):
+            self._trace.vacate(other.id, None)
             return
         if etag is None and other.origin.is_detaching:  # the detach may have cleaned up already
             moved_to = ""
+        at_origin = None
         if moved_to:
             pointer = Header(layout.FORMAT, record.site, record.epoch, moved_to=moved_to)
-            await store.replace_manifest(msgspec.json.encode(pointer), etag)
+            with in_exchange(exchange := self._trace.new_exchange()):
+                written = await store.replace_manifest(msgspec.json.encode(pointer), etag)
+            at_origin = Exchange(exchange, other.prefix + MANIFEST, written, etag or "*")
         elif etag is not None:
             await store.origin_bucket.delete(store.prefix + MANIFEST, if_match=etag)
+        self._trace.vacate(other.id, at_origin)
+        self._trace.series(DeleteSeries, other.id, chunks)
         await store.delete(chunks)
+
+    async def _list_chunks(self, tier: OriginTier) -> list[str]:
+        keys = list(await store_of(tier).sizes(CHUNKS))
+        self._trace.series(ListSeries, tier.id, keys)
+        return keys
 
     def _default(self) -> OriginTier | None:
         tier = self._resolver.default
@@ -270,6 +288,10 @@ class Publisher:
         def edit(found: CheckpointRecord) -> CheckpointRecord:
             if found.home != before:
                 return found
+            if before:
+                self._trace.origin(LeaveOrigin, before.origin_id)
+            if before and not before.bucket:
+                self._trace.origin(AbandonOrigin, before.origin_id)
             if before and (before.bucket or not home or home.bucket):  # a default origin may be a copy of the last
                 found = replace(found, lacks_extents=False, inherited=b"")
             last = found.published

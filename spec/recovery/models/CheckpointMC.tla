@@ -11,9 +11,9 @@ EXTENDS Checkpoint
 VARIABLES manifest,  \* at the origin
           stored     \* pairs of a section's name and a chunk that has reached the origin
 
-MCInit == Init /\ manifest \in [sequence : {0}, sections : {{}}, etag : ETag] /\ stored = {}
+MCInit == Init /\ manifest \in [series : Series, sequence : {0}, sections : {{}}, etag : ETag] /\ stored = {}
 
-NobodyRewinds == ~isRewound'
+NobodyRewinds == rewound' = {}
 
 (* A read returns the current manifest, and a write succeeds only if it replaces that one. *)
 ManifestIsAtomic ==
@@ -36,6 +36,9 @@ MCSpec == MCInit /\ [][MCNext]_<<vars, manifest, stored>>
 
 FewManifests == manifest.sequence \in Number
 
+(* These variables only restrict steps that CheckpointMoveMC and CheckpointTableMC check. *)
+NoMovesOrTables == left = {} /\ listed = {} /\ DOMAIN learned = {}
+
 (* Chunks and settings do not depend on each other, so each model has only one of the two. *)
 NoSettings == DOMAIN settingsOf = {}
 NoChunks == collected = {} /\ \A s \in DOMAIN chunksOf : chunksOf[s] = {}
@@ -49,11 +52,11 @@ NoChunkIsMissing ==
     \A s \in manifest.sections : {s.name} \X chunksOf[s] \subseteq stored \ {<<g[1].name, g[2]>> : g \in collected}
 
 (* No change is answered on the strength of a manifest that the origin has not had. *)
-NotedIsPublished == \A n \in Node : ~ENABLED NoteManifest(n, manifest.sequence + 1)
+NotedIsPublished == \A n \in Node : ~ENABLED NoteManifest(n, manifest.series, manifest.sequence + 1)
 
 (* No write-through is acknowledged on the strength of settings that the origin has not had. *)
 ReliedIsPublished ==
-    \A register \in Register, generation \in Number : (ENABLED RelyOnSettings(register, generation)) =>
+    \A register \in Register, generation \in Number : (ENABLED RelyOnSettings(manifest.series, register, generation)) =>
         \E s \in published \cap DOMAIN settingsOf : Covers(settingsOf[s], register, generation)
 
 (* A save reads the registers only after its base has reached the origin. *)

@@ -1,35 +1,46 @@
 -------------------------- MODULE CheckpointMoveMC --------------------------
 (***************************************************************************)
-(* The checkpoint follows a write-through bucket from origin to origin.    *)
-(* Generation g of the bucket's settings names the origin g. The site may  *)
-(* be lost in any state, and recovered from any origin with a checkpoint.  *)
+(* The checkpoint is begun anew, or moves between origins. The series g    *)
+(* has generation g of a bucket's settings. The site may be lost in any    *)
+(* state, and recovered from any origin with a checkpoint.                 *)
+(*                                                                         *)
+(* Nodes take the steps of Next that concern whole series, in any order.   *)
+(* The saving of a series is one step here, and is left to CheckpointMC.   *)
 (***************************************************************************)
 EXTENDS Checkpoint
 
-CONSTANT Origins
+VARIABLES begun,  \* the series that have ever been published
+          stored  \* the series whose manifests are at their origins
 
-VARIABLES home,      \* the current origin
-          stored,    \* by origin: the generation in its checkpoint, or 0 for a pointer or nothing
-          outdated,  \* the former origins that the cluster's record lists
-          needed     \* the generation that the acknowledged writes need
+SettingsIn(s) == [series |-> s, name |-> "settings", number |-> 1, content |-> "", digest |-> ""]
+ManifestOf(s) == [series |-> s, sequence |-> s.id, sections |-> {SettingsIn(s)}, etag |-> ""]
+Elsewhere(origin) == {s \in stored : s.origin # origin}
 
-MCInit == Init /\ home = 1 /\ stored = [o \in 1..Origins |-> 0] /\ outdated = {} /\ needed = 0
+MCInit == Init /\ begun = {} /\ stored = {}
 
-Move == home < Origins /\ home' = home + 1 /\ outdated' = outdated \cup {home} /\ UNCHANGED <<vars, stored, needed>>
-Save == stored' = [stored EXCEPT ![home] = home] /\ UNCHANGED <<vars, home, outdated, needed>>
-Point(o) == stored[home] > 0 /\ stored' = [stored EXCEPT ![o] = 0] /\ UNCHANGED <<vars, home, outdated, needed>>
-Forget(o) == stored[o] = 0 /\ outdated' = outdated \ {o} /\ UNCHANGED <<vars, home, stored, needed>>
+Publish(s) ==
+    /\ s.id = Cardinality(begun) + 1
+    /\ begun' = begun \cup {s} /\ stored' = Elsewhere(s.origin) \cup {s}
+    /\ UNCHANGED vars
 
-(* The guard of RelyOnSettings holds for each checkpoint that the record lists. *)
-Acknowledge ==
-    /\ \A o \in outdated \cup {home} : Covers({<<"bucket", stored[o]>>}, "bucket", home)
-    /\ needed' = home
-    /\ UNCHANGED <<vars, home, stored, outdated>>
+OperatorDeletesAbandoned(origin) == AbandonOrigin(origin) /\ stored' = Elsewhere(origin)
 
-MCNext == Move \/ Save \/ Acknowledge \/ \E o \in outdated : Point(o) \/ Forget(o)
-MCSpec == MCInit /\ [][MCNext]_<<vars, home, stored, outdated, needed>>
+MCNext ==
+    \/ \E s \in Series : Publish(s)
+    \/ /\ \E n \in Node, o \in Origin : (VacateOrigin(n, o) /\ stored' = Elsewhere(o)) \/ OperatorDeletesAbandoned(o)
+       /\ UNCHANGED begun
+    \/ /\ \/ \E n \in Node, s \in stored : ReadManifest(n, ManifestOf(s), FALSE)
+          \/ \E n \in Node, s \in begun : ListSeries(n, s) \/ LeaveOrigin(s.origin)
+          \/ \E s \in begun : NoteSettings(SettingsIn(s), Register \X {s.id})
+       /\ UNCHANGED <<begun, stored>>
 
-NoCheckpointLacksAWrite == \A o \in 1..Origins : stored[o] = 0 \/ needed <= stored[o]
+MCSpec == MCInit /\ [][MCNext]_<<vars, begun, stored>>
 
-THEOREM AnyAcceptedCheckpointIsEnough == MCSpec => []NoCheckpointLacksAWrite
+NoCheckpointLacksAWrite ==
+    \A s \in begun, register \in Register, generation \in Number :
+        (ENABLED RelyOnSettings(s, register, generation)) => \A t \in stored \cap NotedSeries : generation <= t.id
+
+NoStoredSeriesIsDeleted == \A s \in stored : ~ENABLED DeleteSeries(s)
+
+THEOREM AnyAcceptedCheckpointIsEnough == MCSpec => [](NoCheckpointLacksAWrite /\ NoStoredSeriesIsDeleted)
 =============================================================================

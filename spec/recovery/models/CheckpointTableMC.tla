@@ -5,8 +5,8 @@
 (* before Publish stands for a late request.                               *)
 (*                                                                         *)
 (* This model takes only some steps of Next. It adds duties of the nodes   *)
-(* that traces do not show: which commit a section has, that its file is   *)
-(* shipped first, and when a save ends. Chunks are left to CheckpointMC.   *)
+(* that traces do not show: which commit a section has, and that its file  *)
+(* is shipped first. Chunks are left to CheckpointMC.                      *)
 (***************************************************************************)
 EXTENDS Checkpoint
 
@@ -21,14 +21,16 @@ VARIABLES table,     \* the last commit
 
 ofFiles == <<table, files, shipped>>
 
-Table(number, commit) == [name |-> "tables", number |-> number, content |-> commit]
+TheSeries == CHOOSE s \in Series : TRUE
+Table(number, commit) ==
+    [series |-> TheSeries, name |-> "tables", number |-> number, content |-> commit, digest |-> ToString(commit)]
 TableIn(m) == CHOOSE s \in m.sections : TRUE
 Saver(n) == SaverOf(n, "tables")
 
 MCInit ==
     /\ Init
     /\ table = 0 /\ files = {0} /\ shipped = {0}
-    /\ manifest \in [sequence : {1}, sections : {{Table(1, 0)}}, etag : ETag]
+    /\ manifest \in [series : Series, sequence : {1}, sections : {{Table(1, 0)}}, etag : ETag]
     /\ recorded = 0 /\ taken = [n \in Node |-> 0]
 
 Commit == table + 1 \in Content /\ table' = table + 1 /\ files' = files \cup {table + 1} /\ UNCHANGED <<vars, shipped>>
@@ -38,12 +40,13 @@ Expire(f) == f < table /\ files' = files \ {f} /\ UNCHANGED <<vars, table, shipp
 
 Ship(f) == shipped' = shipped \cup {f} /\ UNCHANGED <<vars, table, files>>
 
-\* A save that began after the deletion of f ends only once a later commit is recorded.
+\* The first manifest stands for one that the cluster has published, so a node has seen it before any deletion.
 Remove(f) ==
-    \/ removals = {} /\ DeferRemoval(Shipper, f) /\ UNCHANGED ofFiles
-    \/ BeginSave(Shipper) /\ UNCHANGED ofFiles
-    \/ (\A r \in removals : recorded > r.id) /\ EndSave(Shipper) /\ UNCHANGED ofFiles
-    \/ ShipRemoval(Shipper, f) /\ shipped' = shipped \ {f} /\ UNCHANGED <<table, files>>
+    \/ published # {} /\ removals = {} /\ DeferRemoval(Shipper, "tables", f) /\ UNCHANGED ofFiles
+    \/ (\E r \in removals : r.stage = "deferred") /\ BeginSave(Shipper, "tables") /\ UNCHANGED ofFiles
+    \/ ScanTables(Shipper, "tables", ToString(table)) /\ UNCHANGED ofFiles
+    \/ EndSave(Shipper, "tables") /\ UNCHANGED ofFiles
+    \/ ShipRemoval(Shipper, "tables", f) /\ shipped' = shipped \ {f} /\ UNCHANGED <<table, files>>
 
 Read(n) == manifest \notin seen[n] /\ ReadManifest(n, manifest, FALSE) /\ UNCHANGED <<manifest, recorded, taken>>
 
@@ -69,7 +72,7 @@ Publish(n) ==
     /\ UNCHANGED <<recorded, taken>>
 
 Note(n) ==
-    /\ \E s \in published : NoteManifest(n, s.number) /\ recorded' = s.content
+    /\ \E s \in published : NoteManifest(n, TheSeries, s.number) /\ recorded' = s.content
     /\ recorded' > recorded
     /\ UNCHANGED <<manifest, taken>>
 
@@ -82,7 +85,9 @@ MCNext ==
 MCSpec == MCInit /\ [][MCNext]_<<vars, ofFiles, manifest, recorded, taken>>
 
 \* No section has chunks here, and it matters only whether a node has seen the current manifest.
-Relevant == <<saver, {n \in Node : manifest \in seen[n]}, published, removals, ofFiles, manifest, recorded, taken>>
+Relevant ==
+    <<saver, {n \in Node : manifest \in seen[n]}, published, ofTables, ofFiles, manifest, recorded,
+      [n \in Node |-> IF Saver(n).step = "upload" THEN taken[n] ELSE 0]>>
 
 NoFileIsMissing == TableIn(manifest).content \in shipped
 RecordedIsSaved == recorded <= TableIn(manifest).content

@@ -19,7 +19,7 @@ VARIABLES fence,    \* at the origin
 
 Identity(c) == [id |-> ToString(c), lineage |-> "first", epoch |-> c \div 10]
 MCSite == {Identity(c) : c \in Cluster}
-Processes(clusters, id) == {[cluster |-> c, id |-> id, disk |-> c, may_claim |-> TRUE] : c \in clusters}
+Processes(clusters, id) == {[cluster |-> c, id |-> id, disk |-> ToString(c), may_claim |-> TRUE] : c \in clusters}
 MCProcess == Processes(Cluster, 1) \cup Processes(Doubled, 2)
 
 SitesAreDistinct == identity = [c \in Cluster |-> Identity(c)]
@@ -43,7 +43,8 @@ ClocksKeepPace == \A p \in Process : local'[p].hasWaited => awaited'[p] = {}
 (* Whatever a process learns from the origin is the current fence. *)
 ReadsAreCurrent ==
     \A p \in Process : local'[p] # local[p] =>
-        ReadFence(p, fence) \/ InspectFence(p, fence) \/ MissFence(p) \/ Expire(p) \/ Wait(p)
+        \/ ReadFence(p, fence) \/ InspectFence(p, fence)
+        \/ MissFence(p) \/ Expire(p) \/ Wait(p) \/ RememberRefusal(p) \/ FailToRemember(p)
 
 (* The fence changes only by a request that the spec allows, and whose condition holds. *)
 WritesAreConditional ==
@@ -59,6 +60,7 @@ IsAttached == fence.state # "released"
 BeforeTheRestore == progress = {}
 
 (* Leases do not depend on inspections or on the later stages, so larger models can ignore them. *)
+WithoutDisks == {[p EXCEPT !.disk = ""] : p \in MCProcess}
 OnlyLeases ==
     <<identity, [p \in Process |-> [local[p] EXCEPT !.verdict = ""]], holders, fence, awaited,
       {c \in Cluster \ {0} : HasReached(c, "read")}>>
@@ -71,6 +73,12 @@ ReplacedSiteAdmitsNothing ==
     [][\A p \in Process : Replaces(fence.owner, SiteOf(p)) /\ BeginsToAdmit(p) =>
            MissFence(p) /\ p.disk \notin remembered]_vars
 
+(* A refused process goes on only once its disk has the refusal, or has failed to record it. *)
+RefusalIsRecorded ==
+    \A p \in Process :
+        Of(p).verdict = "refused" /\ (ENABLED ReadFence(p, Missing)) /\ (ENABLED InspectFence(p, Missing)) =>
+            p.disk \in remembered \/ Of(p).unrecorded = "failed"
+
 (* A site with one process sends no write after its release. Further processes would keep their *)
 (* leases: see "A site can write to an origin that it has released" in docs/known-issues.md.    *)
 ReleaserSendsNothing ==
@@ -80,5 +88,5 @@ THEOREM OneSiteWritesToAnOrigin ==
     MCSpec => ([]IsAttached => [](OneWriter /\ NoAcknowledgedWriteIsLost /\ EpochsAreUnique))
 THEOREM ASiteOpensWithItsRules == MCSpec => []ClosedUntilRestored
 THEOREM AReleaseEndsItsOwnLease == MCSpec => []ReleaserSendsNothing
-THEOREM AReplacedSiteStaysClosed == MCSpec => ([]IsAttached => ReplacedSiteAdmitsNothing)
+THEOREM AReplacedSiteStaysClosed == MCSpec => ([]IsAttached => ReplacedSiteAdmitsNothing /\ []RefusalIsRecorded)
 =============================================================================

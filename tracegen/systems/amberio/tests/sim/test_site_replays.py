@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from impl.storage.records import INCARNATIONS
 from tracegen.search.isolation import run_isolated
 from tracegen.systems.amberio.checking import check_log
 from tracegen.systems.amberio.targets.case import Case
@@ -20,10 +21,11 @@ BOTH: Final = ("n1", "n2")
 
 def refused_events(folder: Path, manifest: str, lines: Sequence[Line]) -> list[str]:
     """Write the lines as the traces of their nodes, replay them, and return the kinds of the refused events."""
-    for node in {line["node"] for line in lines}:
-        own = enumerate((line for line in lines if line["node"] == node), 1)
-        text = "".join(json.dumps(line | {"incarnation": 1, "seq": seq}) + "\n" for seq, line in own)
-        (folder / f"{node}.1.ndjson").write_text(text)
+    lines = [{"incarnation": 1} | line for line in lines]
+    for node, incarnation in {(line["node"], line["incarnation"]) for line in lines}:
+        own = enumerate((line for line in lines if (line["node"], line["incarnation"]) == (node, incarnation)), 1)
+        text = "".join(json.dumps(line | {"seq": seq}) + "\n" for seq, line in own)
+        (folder / f"{node}.{incarnation}.ndjson").write_text(text)
     verdict = check_log(folder, manifest)
     refused = [each.event.action for each in verdict.check("trace").anomalies if each.event]
     if not refused and verdict.status != "accepted":
@@ -41,7 +43,7 @@ def of_fence(event: str, **fields: object) -> Line:
 
 
 def of_checkpoint(event: str, **fields: object) -> Line:
-    return {"node": "n1", "event": event, "checkpoint": "c", **fields}
+    return {"node": "n1", "event": event, "origin": "o", "checkpoint": "c", **fields}
 
 
 def fence(site: str, state: str) -> Line:
@@ -65,20 +67,61 @@ def finalization(confirmation: str | None) -> list[Line]:
     return [begun, *prepared, of_upgrade("n2", "EnterVersion", members=members)]
 
 
+def removal(*during_save: Line) -> list[Line]:
+    """Return the events of a deletion that waits for a save of the section `tables`."""
+    before = [of_checkpoint("DeferRemoval", removal="r"), of_checkpoint("BeginSave")]
+    after = [of_checkpoint("EndSave"), of_checkpoint("ShipRemoval", removal="r")]
+    tables: Line = {"checkpoint": "tables"}
+    return [*(line | tables for line in before), *during_save, *(line | tables for line in after)]
+
+
+def read_tables(number: int) -> Line:
+    return READ | {"sequence": number, "sections": [SECTION, SECTION | {"name": "tables", "number": number}]}
+
+
+def scan(digest: str) -> Line:
+    return of_checkpoint("ScanTables", checkpoint="tables", digest=digest)
+
+
 STARTS: Final = [of_upgrade(node, "Start", nodes=BOTH) for node in BOTH]
 CONFIRM: Final = of_upgrade("n1", "ConfirmVersion", peer="n1", disk_version=2)
 LEARN: Final = [of_upgrade("n1", "LearnVersion"), of_upgrade("n1", "UseVersion", disk_version=2)]
-SECTION: Final = {"name": "settings", "number": 1, "content": "a"}
+SECTION: Final = {"name": "settings", "number": 1, "content": "a", "digest": "saved"}
 READ: Final = of_checkpoint("ReadManifest", sequence=1, sections=[SECTION], is_rewound=False, at_origin={"etag": "1"})
 TAKE: Final = of_checkpoint("TakeSection", base=SECTION, chunks=[[1, "x"]])
 NOTE: Final = of_checkpoint("NoteManifest", sequence=1, settings=SECTION, generations=[["b", 4]])
+ELSEWHERE: Final[Line] = {"origin": "p", "checkpoint": "d"}
+LEAVE, VACATE, LIST, DELETE = map(of_checkpoint, ("LeaveOrigin", "VacateOrigin", "ListSeries", "DeleteSeries"))
+MOVE: Final = [READ, NOTE, LEAVE, READ | ELSEWHERE, NOTE | ELSEWHERE | {"generations": [["b", 5]]}]
+RELY: Final = of_checkpoint("RelyOnSettings", register="b", generation=5, saved=5) | ELSEWHERE
+REFUSED: Final = lease("own") | {"found": fence("other", "held")}
+FINALIZED: Final = [*STARTS, CONFIRM, *finalization("n1.1.2")]
+USE: Final = of_upgrade("n2", "UseVersion", disk_version=2)
+GOOD_SITES: Final = {
+    "a note follows the pointer": (CHECKPOINT, [*MOVE, LIST, VACATE, DELETE, NOTE, RELY]),
+    "the former origin is abandoned": (CHECKPOINT, [*MOVE, of_checkpoint("AbandonOrigin"), RELY]),
+    "others have saved twice": (CHECKPOINT, [read_tables(1), *removal(read_tables(2), read_tables(4))]),
+    "the last origin is detached": (CHECKPOINT, [read_tables(1), *removal(LEAVE)]),
+    "the disk is full": (FENCE, [REFUSED, of_fence("FailToRemember"), REFUSED]),
+}
 GOOD_UPGRADES: Final = {
+    "a crash prevents the write": [*FINALIZED, STARTS[1] | {"incarnation": 2}],
+    "the disk is lost": [*FINALIZED, USE, STARTS[1] | {"incarnation": INCARNATIONS + 1}],
     "the learner is replayed first": [*STARTS, CONFIRM, *LEARN, *finalization("n1.1.2")],
     "the peer is replayed first": [*STARTS, of_upgrade("n1", "RaiseFormat"), CONFIRM, *finalization("n1.1.3")],
     "a member is dead": [*STARTS, *LEARN, of_upgrade("n2", "Enter", epoch=1, serving=["n2"]), *finalization(None)],
     "the cluster is new": [STARTS[0], STARTS[1] | {"cluster_version": 2}, *LEARN],
 }
 LIES: Final = {
+    "a former origin is left out": (CHECKPOINT, [*MOVE, RELY], "RelyOnSettings"),
+    "changed tables are not saved": (CHECKPOINT, [read_tables(1), *removal(scan("changed"))], "EndSave"),
+    "the scan precedes the save": (CHECKPOINT, [read_tables(1), scan("saved"), *removal()], "EndSave"),
+    "the current origin is emptied": (CHECKPOINT, [READ, NOTE, LIST, VACATE, DELETE], "DeleteSeries"),
+    "the list follows the read": (CHECKPOINT, [READ | {"checkpoint": "d"}, LIST, DELETE], "DeleteSeries"),
+    "a reader omits a section": (CHECKPOINT, [read_tables(1), READ | {"node": "n2"}], "ReadManifest"),
+    "a refusal is not recorded": (FENCE, [REFUSED, REFUSED], "ReadFence"),
+    "a start forgets the version": (UPGRADE, [*FINALIZED, USE, STARTS[1] | {"incarnation": 2}], "Start"),
+    "nobody has asked for the format": (UPGRADE, [*STARTS, of_upgrade("n1", "RaiseFormat")], "RaiseFormat"),
     "a member is left out": (UPGRADE, [*STARTS, *finalization(None)], "FinalizeUpgrade"),
     "nobody has entered": (UPGRADE, [STARTS[0], CONFIRM, LEARN[0]], "LearnVersion"),
     "used without learning": (
@@ -117,6 +160,12 @@ LIES: Final = {
 @pytest.mark.parametrize("name", GOOD_UPGRADES)
 def test_the_replay_accepts_a_version_that_a_peer_may_have_entered(name: str, tmp_path: Path) -> None:
     assert refused_events(tmp_path, UPGRADE, GOOD_UPGRADES[name]) == []
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("name", GOOD_SITES)
+def test_the_replay_accepts_a_rare_but_correct_trace(name: str, tmp_path: Path) -> None:
+    assert refused_events(tmp_path, *GOOD_SITES[name]) == []
 
 
 @pytest.mark.deep
