@@ -7,11 +7,12 @@ from typing import Final, Literal
 
 import xxhash
 
-HashName = Literal["crc16", "crc32", "xxh64", "xxh3_64"]
+HashName = Literal["crc16", "crc32", "decimal", "xxh64", "xxh3_64"]
 
 HASHES: Final[Mapping[HashName, Callable[[bytes], int]]] = {
     "crc16": lambda key: binascii.crc_hqx(key, 0),  # XMODEM, as in Redis Cluster
     "crc32": binascii.crc32,
+    "decimal": lambda key: int(found[0]) if (found := re.match(rb"[0-9]{1,18}", key)) else 0,
     "xxh64": xxhash.xxh64_intdigest,
     "xxh3_64": xxhash.xxh3_64_intdigest,
 }

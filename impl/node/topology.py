@@ -163,6 +163,11 @@ class MembershipRecord:
         self._writing = asyncio.Lock()
 
     @property
+    def kept(self) -> int:
+        """The latest epoch that this process has made durable, or 0."""
+        return self._kept
+
+    @property
     def is_kept(self) -> bool:
         """True if the current epoch is known to be durable, so that the node would be in it after a restart."""
         return self._kept == self.epochs.current.epoch

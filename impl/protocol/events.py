@@ -244,6 +244,19 @@ class Enter(OfAllPaths, frozen=True, tag="Enter", kw_only=True):
     target_quorum: Positive
 
 
+class FenceMove(OfAllPaths, frozen=True, tag="FenceMove", kw_only=True):
+    """A node reports its floors to a node that receives these slots. `epoch` is the latest epoch on its disk."""
+
+    epoch: Count
+
+
+class CountFences(OfAllPaths, frozen=True, tag="CountFences", kw_only=True):
+    """A node that receives these slots has heard that enough old replicas (`counted`) have durably entered the move."""
+
+    move: Positive
+    counted: NodeIds
+
+
 class Receive(OfAllPaths, frozen=True, tag="Receive", kw_only=True):
     """A node has finished copying the slots that are moving to it. `move` is the epoch in which the move began."""
 
@@ -606,6 +619,8 @@ TraceEvent = (
     | Rejoin
     | Back
     | Enter
+    | FenceMove
+    | CountFences
     | Receive
     | Copy
     | Drop

@@ -9,7 +9,6 @@ import pytest
 from checker.history import Anomaly, Model, Operation, check_history
 from checker.tests.history.test_command import of_keys
 from integration.traces.recombination import write
-from integration.traces.test_moves import FINISHED, MOVING, MoveBuilder, refused_events
 from integration.traces.test_pieces import in_pieces
 from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
 from tracegen.systems.amberio.scripting import expect
@@ -48,13 +47,3 @@ def test_a_foreign_object_that_was_read_before_verification_began_may_be_replace
     refused = in_pieces([run], NODES).refused
     expect("the refusal of the path whose trace is complete", refused.get(late.path), None)
     assert refused == {}
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The replay misses some errors in a change of members")
-def test_a_slot_cannot_be_received_before_its_source_has_entered_the_move(tmp_path: Path) -> None:
-    trace = MoveBuilder("never written")
-    trace.enter("n4", MOVING)
-    trace.add("n4", "Receive", move=MOVING)
-    trace.enter("n4", FINISHED)
-    trace.read("n1")
-    assert trace.path in refused_events(tmp_path, [trace])

@@ -148,7 +148,7 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
     "register/manifest": [handwritten, simulated("lookups"), *incidents("flush-is-late")],
     "retention/manifest": [*incidents("clock-jumps"), simulated("model-cluster", "locality,object_lock,versioning")],
     "striping/manifest": [
-        *incidents("shards-are-misplaced", "two-of-six-disks-are-lost"),
+        *incidents("shards-are-misplaced", "two-of-six-disks-are-lost", "leaving-holder-is-down"),
         simulated("cluster", "stripes-collected-early"),
     ],
     "tiering/lookup": incidents("lookup-comes-late", "origin-is-indexed"),

@@ -177,15 +177,15 @@ class TraceBuilder:
         fields = {"read": name, "counted": counted, "accepted": self._chosen, "generation": generation}
         return self.add(node, "Read", *reports, **fields, **group())
 
-    def collect(self, node: str, **instead: Any) -> TraceEntry:
+    def collect(self, node: str, replicas: Sequence[str] = NODES, **instead: Any) -> TraceEntry:
         """Add a `Report` from every replica, and then add and return the `Collect` that removes `node`'s tombstone.
 
         The reports may be out of date by the time of the `Collect`.
         """
         self._reads += 1
         name = f"r{self._reads}"
-        reports = [self.add(replica, "Report", read=name, **self._was(replica)) for replica in NODES]
-        fields = {"read": name, "counted": list(NODES), "is_tiered": True, **self._was(node), **self._record(node)}
+        reports = [self.add(replica, "Report", read=name, **self._was(replica)) for replica in replicas]
+        fields = {"read": name, "counted": list(replicas), "is_tiered": True, **self._was(node), **self._record(node)}
         at = self.nodes[node]
         at.accepted, at.generation, at.etag, at.deleted, at.versions = None, 0, None, False, ()
         at.archived, at.finalized = 0, False

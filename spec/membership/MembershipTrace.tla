@@ -45,7 +45,12 @@ Arrivals(views) ==
     IN  { [node |-> Receive_node(e), move |-> Receive_move(e)] : e \in All(K_Receive) }
             \cup UNION { [node : { n \in Receivers(v) : HasLeft(n, v) }, move : {v.move}] : v \in views }
 
-Forgotten == Most({None} \cup { Collect_was_promised(e) : e \in All(K_Collect) })
+(* For the same reason, a piece may lack a CountFences, because it omits an event whose causes  *)
+(* it lacks.  This is the latest move for which that may have happened to the node n.           *)
+FencedUnseen(n) ==
+    LET ended == { Receive_move(e) : e \in { each \in All(K_Receive) : Receive_node(each) = n } }
+        seen == { CountFences_move(e) : e \in { each \in All(K_CountFences) : CountFences_node(each) = n } }
+    IN  IF IsPiece THEN Most({0} \cup (ended \ seen)) ELSE 0
 
 -----------------------------------------------------------------------------
 GroupFor(e) ==
@@ -100,6 +105,14 @@ ReplayEnter(e) ==
     /\ Enter(Enter_node(e), ViewOf(e))
     /\ UNCHANGED tieringVars
 
+ReplayFenceMove(e) ==
+    /\ FenceMove(FenceMove_node(e), FenceMove_epoch(e))
+    /\ UNCHANGED tieringVars
+
+ReplayCountFences(e) ==
+    /\ CountFences(CountFences_node(e), CountFences_move(e), CountFences_counted(e))
+    /\ UNCHANGED tieringVars
+
 ReplayCopy(e) ==
     LET n == Copy_node(e)
         b == Copy_ballot(e)
@@ -132,6 +145,8 @@ ReplayGatherInEpoch(e) ==
 
 OwnStep(e) ==
     /\ \/ Kind(e) = K_Enter /\ ReplayEnter(e)
+       \/ Kind(e) = K_FenceMove /\ ReplayFenceMove(e)
+       \/ Kind(e) = K_CountFences /\ ReplayCountFences(e)
        \/ Kind(e) = K_Receive /\ ReplayReceive(e)
        \/ Kind(e) = K_Copy /\ ReplayCopy(e)
        \/ Kind(e) = K_Drop /\ ReplayDrop(e)
@@ -142,7 +157,7 @@ OwnStep(e) ==
 -----------------------------------------------------------------------------
 BeginEpochs ==
     MovingInitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace),
-                  FirstView, Views, Arrivals(Views), Forgotten)
+                  FirstView, Views, Arrivals(Views), [n \in Node |-> FencedUnseen(n)])
 
 (* What a state of PathTrace lacks.  A move must hand over an object that a write quorum holds. *)
 BeforeAnyEpoch(first) ==
@@ -150,7 +165,8 @@ BeforeAnyEpoch(first) ==
         held == Most({None} \cup { b \in DOMAIN proposed : Cardinality(Holding(b)) >= group.writeQuorum })
         Reported(r, q) ==
             { [node |-> r, epoch |-> 0, promised |-> None, accepted |-> each.accepted] : each \in reads[q][r] }
-    IN  [epochs |-> 0 :> first, arrivals |-> {}, forgotten |-> None, required |-> 0 :> held, answered |-> 0 :> held,
+    IN  [epochs |-> 0 :> first, arrivals |-> {}, forgotten |-> NothingForgotten,
+         required |-> 0 :> held, answered |-> 0 :> held,
          view |-> <<>>, began |-> <<>>, gathered |-> <<>>, past |-> <<>>, repliedIn |-> <<>>, received |-> {},
          reportedIn |-> [q \in DOMAIN reads |-> UNION { Reported(r, q) : r \in DOMAIN reads[q] }]]
 
@@ -160,11 +176,11 @@ ResumeEpochs(s) ==
     /\ required = s.required /\ answered = s.answered
     /\ epochs = s.epochs @@ ByEpoch(Views)
     /\ arrivals = s.arrivals \cup Arrivals({ epochs[e] : e \in DOMAIN epochs })
-    /\ forgotten = Max(s.forgotten, Forgotten)
+    /\ forgotten = s.forgotten
     /\ view = ForAllNodes(s.view, epochs[0])
     /\ began = ForAllNodes(s.began, epochs[0])
     /\ gathered = ForAllNodes(s.gathered, epochs[0])
-    /\ past = ForAllNodes(s.past, NoPast)
+    /\ past = [n \in Node |-> [ForAllNodes(s.past, NoPast)[n] EXCEPT !.fenced = Max(@, FencedUnseen(n))]]
     /\ repliedIn = [c \in Node |-> ForAllNodes(ForAllNodes(s.repliedIn, <<>>)[c], 0)]
 
 EarlierEpochs == IF "epochs" \in DOMAIN Resumed(trace) THEN Resumed(trace) ELSE BeforeAnyEpoch(FirstView)
@@ -178,7 +194,8 @@ MembershipNext ==
     /\ cursor <= Len(Traces[trace])
     /\ isReady' = (~isReady /\ NeedsRegroup(Event))
     /\ IF isReady' THEN Regroup(GroupFor(Event)) /\ UNCHANGED <<tieringVars, granted, trace, cursor, pending>>
-       ELSE IF Kind(Event) \in {K_Enter, K_Receive, K_Copy, K_Drop, K_Gather} THEN OwnStep(Event)
+       ELSE IF Kind(Event) \in {K_Enter, K_FenceMove, K_CountFences, K_Receive, K_Copy, K_Drop, K_Gather}
+            THEN OwnStep(Event)
        ELSE PathStep(Event)
 
 allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, isReady>>

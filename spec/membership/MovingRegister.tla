@@ -14,11 +14,10 @@
 (* after it was decided.  So replicas answer any request here, but an      *)
 (* answer counts only with the quorums of the epoch in which it was given. *)
 (*                                                                         *)
-(* The messages of a move have no events, so a trace does not order a      *)
-(* Receive and the steps of other nodes.  Guards that relate them hold in  *)
+(* A trace orders a Receive after the fences of the source, but not before *)
+(* or after the steps of coordinators.  Guards that relate these hold in   *)
 (* either order: IsHandedOver is checked by both sides, and some facts are *)
-(* chosen in advance.  For the same reason, no guard requires that the     *)
-(* source is fenced before a Receive.                                      *)
+(* chosen in advance.                                                      *)
 (*                                                                         *)
 (* MovingAnyMC checks the promises.                                        *)
 (***************************************************************************)
@@ -34,30 +33,35 @@ VARIABLES
     received,      \* a set of [move, promised, accepted]: the ballots of a receiver at its Receive
     required,      \* epoch -> the highest ballot that was proposed or acknowledged in it
     answered,      \* epoch -> the highest ballot that was acknowledged or read in it
+    forgotten,     \* [promised, accepted]: the highest ballots of the rows collected so far
     epochs,        \* chosen in advance: epoch -> view, as the cluster decides them
-    arrivals,      \* chosen in advance: the [node, move] of each Receive
-    forgotten      \* chosen in advance: no replica collects the path with a higher promise
+    arrivals       \* chosen in advance: the [node, move] of each Receive
 
 answerVars == <<past, repliedIn, reportedIn>>
-countVars == <<required, answered>>
-fixedVars == <<epochs, arrivals, forgotten>>
+countVars == <<required, answered, forgotten>>
+fixedVars == <<epochs, arrivals>>
 epochVars == <<view, began, gathered, answerVars, received, countVars, fixedVars>>
 movingVars == <<vars, epochVars>>
 
-(* `copied` and `arrived` name a move by the epoch in which it began. *)
-NoPast == [entered |-> 0, voted |-> 0, dropped |-> 0, copied |-> 0, arrived |-> 0]
+(* The node has the epoch `kept` on its disk.  The last four fields name a move by the epoch in *)
+(* which it began.  For `owesFloor`, see ShowsFloor.                                            *)
+NoPast ==
+    [entered |-> 0, voted |-> 0, kept |-> 0, fenced |-> 0, copied |-> 0, arrived |-> 0, owesFloor |-> 0]
+
+NothingForgotten == [promised |-> None, accepted |-> None]
 
 ByEpoch(views) == [epoch \in { v.epoch : v \in views } |-> CHOOSE v \in views : v.epoch = epoch]
 
-MovingInitFor(replicas, preferred, writeQuorum, first, later, receives, b) ==
+(* `fenced` is 0 for every node, except in a piece of a run that lacks a CountFences. *)
+MovingInitFor(replicas, preferred, writeQuorum, first, later, receives, fenced) ==
     /\ InitFor(replicas, preferred, writeQuorum)
     /\ epochs = (0 :> first) @@ ByEpoch(later)
     /\ arrivals = receives
-    /\ forgotten = b
+    /\ forgotten = NothingForgotten
     /\ view = [n \in Node |-> epochs[0]]
     /\ began = view
     /\ gathered = view
-    /\ past = [n \in Node |-> NoPast]
+    /\ past = [n \in Node |-> [NoPast EXCEPT !.fenced = fenced[n]]]
     /\ repliedIn = [c \in Node |-> [r \in Node |-> 0]]
     /\ reportedIn = <<>>
     /\ received = {}
@@ -93,19 +97,11 @@ Regroup(g) ==
 -----------------------------------------------------------------------------
 (* The epoch of an answer. *)
 
-(* A restart may take a node back to an earlier epoch, but not to one before its last Drop. *)
-AnswersIn(r) == Max(view[r].epoch, past[r].dropped)
+(* A restart may take a node back to an earlier epoch, but not before one that it has kept. *)
+AnswersIn(r) == Max(view[r].epoch, past[r].kept)
 
 (* Epochs are compared by their quorums, because no event shows a restart in epoch 0. *)
 IsLike(epoch, v) == epochs[epoch].source = v.source /\ epochs[epoch].target = v.target
-
-NotesVote(r) == past' = [past EXCEPT ![r].voted = Max(@, view[r].epoch)]
-
-Votes(r, c) ==
-    /\ repliedIn' = IF reply'[c][r] = reply[c][r] THEN repliedIn
-                    ELSE [repliedIn EXCEPT ![c][r] = AnswersIn(r)]
-    /\ NotesVote(r)
-    /\ UNCHANGED <<view, gathered, reportedIn, received, countVars, fixedVars>>
 
 ReportedTo(q) == IF q \in DOMAIN reportedIn THEN reportedIn[q] ELSE {}
 
@@ -120,14 +116,14 @@ ReportersIn(v, q, b) ==
 HasVotedAfter(n, v) == past[n].voted > v.epoch /\ epochs[past[n].voted].source # v.source
 
 -----------------------------------------------------------------------------
-(* The coordinator's steps. *)
+(* What a move hands over. *)
 
 Raised(highest, epoch, b) ==
     IF epoch \in DOMAIN highest THEN [highest EXCEPT ![epoch] = Max(@, b)] ELSE (epoch :> b) @@ highest
 
-(* No ballot of an epoch before the move is above b, unless it is forgotten. *)
+(* No ballot of an epoch before the move is above b. *)
 IsCovered(highest, move, b) ==
-    \A epoch \in DOMAIN highest : epoch < move => highest[epoch] <= Max(b, forgotten)
+    \A epoch \in DOMAIN highest : epoch < move => highest[epoch] <= b
 
 (* A receiver has promised every ballot that earlier epochs propose, and holds every head that *)
 (* they return to clients, or a later one.  A coordinator may count its replies after the      *)
@@ -137,6 +133,36 @@ IsHandedOver(receipts, proposals, responses) ==
         /\ IsCovered(proposals, receipt.move, receipt.promised)
         /\ IsCovered(responses, receipt.move, receipt.accepted)
 
+Shows(receipt) == IsHandedOver({receipt}, required, answered) /\ received' = received \cup {receipt}
+
+(* A receiver need not hold a path that was forgotten before.  It takes over the floor of the   *)
+(* slot instead, which a trace shows only when the path is next used.                           *)
+HasOnlyFloor(n) == accepted'[n] = None /\ forgotten # NothingForgotten
+
+(* The receiver shows the ballots that it has after this step. *)
+GivesReceipt(n, move) ==
+    LET excused == IF HasOnlyFloor(n) THEN forgotten ELSE NothingForgotten
+    IN
+    /\ Shows([move |-> move, promised |-> Max(promised'[n], excused.promised),
+              accepted |-> Max(accepted'[n], excused.accepted)])
+    /\ past' = [past EXCEPT ![n].arrived = Max(@, move),
+                            ![n].owesFloor = IF HasOnlyFloor(n) THEN move ELSE 0]
+
+(* A receiver that had only a floor shows it before it next promises or accepts. *)
+ShowsFloor(r) ==
+    IF past[r].owesFloor = 0 THEN UNCHANGED received
+    ELSE Shows([move |-> past[r].owesFloor, promised |-> promised[r], accepted |-> forgotten.accepted])
+
+Votes(r, c) ==
+    /\ ShowsFloor(r)
+    /\ repliedIn' = IF reply'[c][r] = reply[c][r] THEN repliedIn
+                    ELSE [repliedIn EXCEPT ![c][r] = AnswersIn(r)]
+    /\ past' = [past EXCEPT ![r].voted = Max(@, view[r].epoch), ![r].owesFloor = 0]
+    /\ UNCHANGED <<view, gathered, reportedIn, countVars, fixedVars>>
+
+-----------------------------------------------------------------------------
+(* The coordinator's steps. *)
+
 Begins(c) == began' = [began EXCEPT ![c] = view[c]]
 
 (* A quorum of the coordinator's epoch supports a proposal or a response.  Either may be None. *)
@@ -145,7 +171,7 @@ Counts(c, counted, Size(_), proposal, response) ==
     /\ IsHandedOver(received, view[c].epoch :> proposal, view[c].epoch :> response)
     /\ required' = Raised(required, view[c].epoch, proposal)
     /\ answered' = Raised(answered, view[c].epoch, response)
-    /\ UNCHANGED <<view, began, gathered, answerVars, received, fixedVars>>
+    /\ UNCHANGED <<view, began, gathered, answerVars, received, forgotten, fixedVars>>
 
 MovingPrepare(c, b) ==
     /\ Prepare(c, b)
@@ -191,16 +217,24 @@ MovingReport(r, q) ==
     IN
     /\ Report(r, q)
     /\ reportedIn' = (q :> ReportedTo(q) \cup {report}) @@ reportedIn
-    /\ NotesVote(r)
+    /\ past' = [past EXCEPT ![r].voted = Max(@, view[r].epoch)]
     /\ UNCHANGED <<view, began, gathered, repliedIn, received, countVars, fixedVars>>
 
-MovingAdopt(r, b) == Adopt(r, b) /\ UNCHANGED epochVars
+MovingAdopt(r, b) ==
+    /\ Adopt(r, b)
+    /\ ShowsFloor(r)
+    /\ UNCHANGED <<view, began, gathered, answerVars, countVars, fixedVars>>
+
 MovingRestart(n) == Restart(n) /\ UNCHANGED epochVars
 MovingFloor(r, b, generation) == Floor(r, b, generation) /\ UNCHANGED epochVars
 MovingFenceDisk(c, n) == FenceDisk(c, n) /\ UNCHANGED epochVars
 
 (* Every node must recover, because it may hold the slot in an epoch that it has yet to enter. *)
-MovingLose(n) == n \in group.replicas /\ Lose(n) /\ UNCHANGED epochVars
+MovingLose(n) ==
+    /\ n \in group.replicas
+    /\ Lose(n)
+    /\ past' = [past EXCEPT ![n].owesFloor = 0]
+    /\ UNCHANGED <<view, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
 
 -----------------------------------------------------------------------------
 (* Healing.  A step is checked by the epoch in which its work began. *)
@@ -214,9 +248,9 @@ HaveAllReported(v, q, b, counted) ==
 
 MovingCollect(r, q, b, counted) ==
     /\ Once(\E e \in DOMAIN epochs : HaveAllReported(epochs[e], q, b, counted))
-    /\ promised[r] <= forgotten
     /\ Collect(r, q, b, counted)
-    /\ UNCHANGED epochVars
+    /\ forgotten' = [promised |-> Max(forgotten.promised, promised[r]), accepted |-> Max(forgotten.accepted, b)]
+    /\ UNCHANGED <<view, began, gathered, answerVars, received, required, answered, fixedVars>>
 
 (* A receiver that is the whole target recovers from the source, which has been part of every *)
 (* quorum unless the move has finished.                                                       *)
@@ -225,16 +259,11 @@ HasEnough(n, v, counted) ==
         asked == IF isSole THEN [v EXCEPT !.target = v.source] ELSE v
     IN  IsQuorum(asked, counted \cap NodesOf(asked), OthersSize)
 
-(* The receiver shows the ballots that it has after this step. *)
-GivesReceipt(n, move) ==
-    LET receipt == [move |-> move, promised |-> promised'[n], accepted |-> accepted'[n]]
-    IN  IsHandedOver({receipt}, required, answered) /\ received' = received \cup {receipt}
-
 (* A receiver that has lost its disk may have had no ballots to show at its Receive. *)
 Recovers(n, v) ==
     /\ IF disk[n].behind /\ v.move # 0 /\ past[n].arrived = v.move
-       THEN GivesReceipt(n, v.move) ELSE UNCHANGED received
-    /\ UNCHANGED <<view, began, gathered, answerVars, countVars, fixedVars>>
+       THEN GivesReceipt(n, v.move) ELSE UNCHANGED <<received, past>>
+    /\ UNCHANGED <<view, began, gathered, repliedIn, reportedIn, countVars, fixedVars>>
 
 MovingRejoin(n, b, counted) ==
     /\ group = Recovering(n, began[n], counted)
@@ -293,6 +322,24 @@ Enter(n, v) ==
     /\ past' = [past EXCEPT ![n].entered = Max(@, v.epoch)]
     /\ UNCHANGED <<vars, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
 
+(* Fence of Membership: the node tells a receiver that the epoch is on its disk.  From now on,  *)
+(* no earlier epoch can count its answers (AnswersIn).                                          *)
+FenceMove(n, epoch) ==
+    /\ epoch \in DOMAIN epochs
+    /\ epoch <= past[n].entered
+    /\ past' = [past EXCEPT ![n].kept = Max(@, epoch)]
+    /\ UNCHANGED <<vars, view, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
+
+(* The receiver has heard this from a member of every quorum of the source. *)
+CountFences(n, move, counted) ==
+    /\ move = view[n].move
+    /\ n \in Receivers(view[n])
+    /\ counted \subseteq view[n].source.replicas
+    /\ Cardinality(counted) >= BothSize(view[n].source)
+    /\ \A r \in counted : past[r].kept >= move
+    /\ past' = [past EXCEPT ![n].fenced = Max(@, move)]
+    /\ UNCHANGED <<vars, view, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
+
 SetRow(n, promise, b) ==
     /\ promised' = [promised EXCEPT ![n] = promise]
     /\ accepted' = [accepted EXCEPT ![n] = b]
@@ -326,16 +373,17 @@ Copy(n, move, q, counted, b, promise) ==
 Receive(n, move) ==
     /\ [node |-> n, move |-> move] \in arrivals
     /\ move = view[n].move
-    /\ past[n].copied # move => IsCovered(required, move, accepted[n])
+    /\ past[n].fenced >= move
+    /\ past[n].copied # move => IsCovered(required, move, Max(accepted[n], forgotten.promised))
     /\ UNCHANGED <<vars, view, began, gathered, repliedIn, reportedIn, countVars, fixedVars>>
-    /\ IF disk[n].behind THEN UNCHANGED received ELSE GivesReceipt(n, move)
-    /\ past' = [past EXCEPT ![n].arrived = Max(@, move)]
+    /\ IF disk[n].behind THEN past' = [past EXCEPT ![n].arrived = Max(@, move)] /\ UNCHANGED received
+       ELSE GivesReceipt(n, move)
 
 (* The latest epoch that the node has ever been in does not give it the slot. *)
 Drop(n) ==
     /\ n \notin NodesOf(epochs[past[n].entered])
     /\ SetRow(n, None, None)
-    /\ past' = [past EXCEPT ![n].dropped = past[n].entered]
+    /\ past' = [past EXCEPT ![n].kept = past[n].entered, ![n].owesFloor = 0]
     /\ UNCHANGED <<view, began, gathered, repliedIn, reportedIn, received, countVars, fixedVars>>
 
 -----------------------------------------------------------------------------
@@ -347,8 +395,8 @@ AnyView == [epoch : Nat, move : Nat, serving : SUBSET Node, first : Node, source
 
 MovingInit ==
     \E g \in AnyGroup, first \in AnyView, later \in SUBSET AnyView :
-        \E receives \in SUBSET [node : Node, move : AnyMove], b \in Ballot \cup {None} :
-            MovingInitFor(g.replicas, g.preferred, g.writeQuorum, first, later, receives, b)
+        \E receives \in SUBSET [node : Node, move : AnyMove], fenced \in [Node -> AnyMove \cup {0}] :
+            MovingInitFor(g.replicas, g.preferred, g.writeQuorum, first, later, receives, fenced)
 
 MovingNext ==
     \/ \E g \in AnyGroup : Regroup(g)
@@ -356,7 +404,8 @@ MovingNext ==
         \/ MovingRestart(n) \/ MovingLose(n) \/ Drop(n)
         \/ \E c \in Node : MovingFenceDisk(c, n)
         \/ \E v \in AnyView : Enter(n, v)
-        \/ \E move \in AnyMove : Receive(n, move)
+        \/ \E move \in AnyMove :
+            FenceMove(n, move) \/ Receive(n, move) \/ \E counted \in SUBSET Node : CountFences(n, move, counted)
         \/ \E q \in ReadId : MovingReport(n, q) \/ MovingGather(n, q)
         \/ \E b \in Ballot :
             \/ MovingPrepare(n, b) \/ MovingPromise(n, b) \/ MovingAccept(n, b) \/ MovingAdopt(n, b)

@@ -139,14 +139,18 @@ class ShardCollector:
         """Delete this node's surplus copy of a shard, and return whether it was deleted (spec: RetireShard).
 
         The copy is kept if it is in use, or unless all copies in `call.target` are verified and spread over as many
-        nodes as possible. Raises AmberioError if one of their nodes does not respond.
+        nodes as possible. It is also kept if the membership changes meanwhile. Raises AmberioError if one of their
+        nodes does not respond.
         """
         mark = self._own.mark((call.slot, shard.name_of(call.stripe, call.index)))
         if mark is None:
             return False
+        epoch = self._epochs.current.epoch
         try:
             nodes, verified = self._homes.active, await self._verify(call, mark)
             if len(verified) < len(call.target) or len({node for node, _ in verified}) < min(len(verified), nodes):
+                return False
+            if epoch != self._epochs.current.epoch:
                 return False
             retired = events.RetireShard(
                 stripe=traced(call.slot, call.stripe),
@@ -172,7 +176,7 @@ class ShardCollector:
         return verified
 
     async def _check(self, keys: Sequence[Key]) -> None:
-        began_s = self._clock.monotonic_s()
+        began_s, epoch = self._clock.monotonic_s(), self._epochs.current.epoch
         marks = {key: self._own.marks.get(key) for key in keys}
         due = {key: mark for key, mark in marks.items() if mark and began_s - mark.since_s >= self._grace_s()}
         asks = {}
@@ -194,13 +198,15 @@ class ShardCollector:
                     self._own.mark(key)
             # the record of an upload's part is written without a check, so what is known of those must be recent
             elif key in due and self._clock.monotonic_s() - listed_s <= self._grace_s() / 2:
-                await self._collect(due[key], denied)
+                await self._collect(due[key], denied, epoch)
 
-    async def _collect(self, mark: GcMark, denied: Denials) -> None:
+    async def _collect(self, mark: GcMark, denied: Denials, epoch: int) -> None:
         event = None
         if found := shard.named(mark.key[1]):
             stripe, cause = traced(mark.key[0], found[0]), causes(*denied.values())
             replicas = self._epochs.current.groups[mark.key[0]].nodes
+            if epoch != self._epochs.current.epoch:
+                return
             if set(replicas) != denied.keys():
                 return
             event = events.CollectShard(stripe=stripe, task=mark.task, cause=cause, index=found[1], replicas=replicas)

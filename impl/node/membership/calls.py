@@ -36,10 +36,12 @@ class GetFloors(_MoveCall, frozen=True):
     """A request for the floors of some slots: the lower bounds that replace their collected tombstones.
 
     The response is a list of (slot, floor) pairs. The node responds only once it has durably entered the caller's
-    membership epoch (spec: Fence).
+    membership epoch (spec: Fence). If `wants_event` is true, the response is a `TracedFloors`, except from a node whose
+    release does not know that field.
     """
 
     slots: frozenset[int]
+    wants_event: bool = False
 
 
 class ListPaths(_MoveCall, frozen=True):
@@ -114,6 +116,13 @@ MoveCall = (
 )
 Floors = list[tuple[int, Register]]
 States = dict[str, State]
+
+
+class TracedFloors(msgspec.Struct, frozen=True):
+    """A response to `GetFloors` with the id of its FenceMove event, which is "" without tracing."""
+
+    floors: Floors
+    event: str = ""
 
 
 class PathPage(NamedTuple):

@@ -14,6 +14,7 @@ from impl.node.context import NodeContext
 from impl.node.membership import calls
 from impl.node.membership.calls import MoveProgress, RowCopies, RowCopy
 from impl.node.replica.replica import Replica
+from impl.protocol import events
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
 from impl.storage import engines
@@ -42,9 +43,10 @@ class Inventory:
                 return sum(sizes.values()) + await asyncio.to_thread(self._database_bytes)
             case calls.GetLoad():
                 return self._load.share()
-            case calls.GetFloors(slots):
+            case calls.GetFloors(slots, wants_event):
                 await self._fence(slots)
-                return self._store.registers.floors(sorted(slots))
+                floors = self._store.registers.floors(sorted(slots))
+                return calls.TracedFloors(floors, self._trace_fence(slots)) if wants_event else floors
             case calls.ListPaths(slots, after):
                 await self._fence(slots)
                 return await self._store.queries.known_page(slots, after, self._advanced.verify_page_rows)
@@ -115,6 +117,11 @@ class Inventory:
         is_serving = all(store.disks.health.values()) or all(map(store.disks.is_serving, slots))
         if not is_serving or not store.disks.behind.isdisjoint(slots) or not self._context.marks.is_confirmed:
             raise NotReady("a disk has failed, or has not caught up")
+
+    def _trace_fence(self, slots: frozenset[int]) -> str:
+        total_slots, epoch = len(self._context.topology.groups), self._context.record.kept
+        fenced = events.FenceMove(slots=tuple(sorted(slots)), total_slots=total_slots, epoch=epoch)
+        return self._context.tracer.emit(fenced)
 
     async def _page(self, after: str) -> RowCopies:
         checked = await self._store.queries.check_page(after, self._advanced.verify_page_rows)

@@ -16,7 +16,7 @@ A batch takes one message to each replica of the source, and writes nothing ther
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, cast
 
 from impl.base.errors import NeverWritten, NotReady, PeerError
 from impl.base.model import UNPROMISED, Head, Register
@@ -33,6 +33,7 @@ from impl.node.membership.calls import (
     PathPage,
     ReadRows,
     States,
+    TracedFloors,
     outcomes,
 )
 from impl.node.membership.throttle import Throttle
@@ -180,15 +181,39 @@ class SlotTransfer:
             node: frozenset(slot for slot, source in self._sources.items() if node in (self._node_id, *source.nodes))
             for node in self._context.topology.nodes
         }
-        asked = {node: self._calls.ask(node, GetFloors(slots), Floors) for node, slots in slots_of.items() if slots}
+        asked = {node: self._ask_floors(node, slots) for node, slots in slots_of.items() if slots}
         responses, failures = await outcomes(asked)
         self._check_quorums(responses, failures)
         floors: dict[int, Register] = {}
-        for slot, floor in (each for response in responses.values() for each in response):
+        for slot, floor in (each for response in responses.values() for each in response.floors):
             floors[slot] = raised_floor(floors.get(slot, UNPROMISED), floor)
         await self._context.store.registers.raise_floors(floors)
         self._slots_of = {node: slots_of[node] for node in responses}
         self._fenced_s = self._context.clock.monotonic_s()
+        self._trace_fences({node: response.event for node, response in responses.items() if response.event})
+
+    async def _ask_floors(self, node: str, slots: frozenset[int]) -> TracedFloors:
+        either = cast("type[TracedFloors | Floors]", TracedFloors | Floors)
+        response = await self._calls.ask(node, GetFloors(slots, wants_event=True), either)
+        return TracedFloors(response) if isinstance(response, list) else response
+
+    def _trace_fences(self, fences: Mapping[str, str]) -> None:
+        """Emit a CountFences for each set of old replicas. `fences` has the id of each node's FenceMove event."""
+        if self._context.epochs.current.move != self.move:
+            return
+        slots_of: dict[tuple[str, ...], list[int]] = {}
+        for slot, source in self._sources.items():
+            if counted := tuple(node for node in fences if node in source.nodes):
+                slots_of.setdefault(counted, []).append(slot)
+        for counted, slots in slots_of.items():
+            event = events.CountFences(
+                cause=tuple(fences[node] for node in counted),
+                slots=tuple(slots),
+                total_slots=len(self._context.topology.groups),
+                move=self.move,
+                counted=counted,
+            )
+            self._context.tracer.emit(event)
 
     async def _take_parts(self, slots: Collection[int]) -> None:
         here: set[tuple[int, str]] = set()

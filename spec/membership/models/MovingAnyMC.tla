@@ -2,16 +2,11 @@
 (***************************************************************************)
 (* Every step of MovingRegister, with all small arguments, and what is     *)
 (* promised.  A slot moves from node 1 to node 2.                          *)
-(*                                                                         *)
-(* The promises have two exceptions, because no guard enforces these       *)
-(* duties of the nodes (docs/known-issues.md).  They say nothing about the *)
-(* ballots up to `forgotten`.  And reads are fresh only if the source was  *)
-(* fenced before the Receive.                                              *)
 (***************************************************************************)
 EXTENDS MovingRegister
 
 CONSTANTS
-    Forgotten,      \* the ballot of an empty head that replicas may collect, or None
+    Forgotten,      \* the ballot of a deletion that replicas may collect, or None
     ClaimsIn,       \* the epochs in which the path may be claimed
     PreparesIn,     \* the epochs in which other attempts may begin
     Returning,      \* the nodes that may restart in an earlier epoch
@@ -20,10 +15,9 @@ CONSTANTS
 
 VARIABLES
     returned,       \* history: the ballots whose heads clients may have been given
-    readStart,      \* history: read id -> `returned` at its first report
-    wasFenced       \* history: the source has not been in epoch 0 since the Receive
+    readStart       \* history: read id -> `returned` at its first report
 
-history == <<returned, readStart, wasFenced>>
+history == <<returned, readStart>>
 
 Move == 1
 
@@ -41,16 +35,15 @@ Arrival == [node |-> 2, move |-> Move]
 
 (* The ballot is also the id of the write, so `recent` lists all writes that a head includes. *)
 ChangeAt(b) ==
-    IF b = Forgotten THEN Traced(Plain("read", NoWrite, NoEtag))
+    IF b = Forgotten THEN Traced(Plain("delete", b, NoEtag))
     ELSE [Traced(Plain("put", b, 1)) EXCEPT !.held = <<NullVersion>>]
 
 MCChange == { ChangeAt(b) : b \in Ballot }
 
 InitAmong(views, receives) ==
-    /\ MovingInitFor(Node, 1, Cardinality(Node), ViewIn(0), views, receives, Forgotten)
+    /\ MovingInitFor(Node, 1, Cardinality(Node), ViewIn(0), views, receives, [n \in Node |-> 0])
     /\ returned = {}
     /\ readStart = <<>>
-    /\ wasFenced = TRUE
 
 (* An Acknowledge or a Read changes little, so this asks whether the step could be one. *)
 Returns(b) ==
@@ -61,7 +54,6 @@ History ==
     /\ returned' = IF answered' # <<>> /\ UNCHANGED vars
                    THEN returned \cup { b \in DOMAIN proposed \ returned : Returns(b) } ELSE returned
     /\ readStart' = readStart @@ [q \in DOMAIN reportedIn' |-> returned]
-    /\ wasFenced' = (wasFenced /\ (past'[2].arrived = Move => view'[1].epoch >= Move))
 
 AnySteps == [][MovingNext /\ History]_<<movingVars, history>>
 
@@ -79,9 +71,10 @@ HaveAnswered(nodes) ==
 IsSmall ==
     /\ \A c \in Node : used[c] # None => began[c].epoch \in IF Claiming(used[c]) THEN ClaimsIn ELSE PreparesIn
     /\ group = Exactly(Node) \/ HaveAnswered(group.replicas)
-    /\ Cardinality(received) <= disk[2].generation
+    /\ Cardinality(received) <= disk[2].generation + IF Forgotten = None THEN 0 ELSE 1
+    /\ past[2].kept = 0
     /\ \A n \in Node : Claiming(promised[n]) => accepted[n] # None
-    /\ \A b \in DOMAIN proposed : LastWrite(HeadAt(b)) = b
+    /\ \A b \in DOMAIN proposed \ {Forgotten} : LastWrite(HeadAt(b)) = b
     /\ \A n \in Node \ Returning : view[n].epoch = past[n].entered
     /\ \A n \in Node : disk[n].generation <= IF n \in Losing THEN 2 ELSE 1
     /\ \A q \in DOMAIN reportedIn : Cardinality(reportedIn[q]) <= ReportsMax
@@ -96,19 +89,31 @@ ReadServesRecovery ==
     /\ \A q \in DOMAIN reportedIn : disk[2].epoch > 0 /\ \A each \in reportedIn[q] : each.node = 1
     /\ \A q \in DOMAIN reportedIn : \A each \in reportedIn[q] : each.accepted = None
 
+ReadServesCollection ==
+    /\ \A q \in DOMAIN reportedIn : \A each \in reportedIn[q] : each.accepted = Forgotten /\ each.node = 1
+    /\ forgotten = NothingForgotten => past[1].entered = 0 /\ past[2].entered = 0 /\ promised[2] = None
+    /\ \A q \in DOMAIN readStart : readStart[q] = Ballot
+    /\ \A b \in DOMAIN proposed : proposed[b].next = None /\ (b = Forgotten) = (HeadAt(b).versions = <<>>)
+
 (* A Restart only discards replies, which a coordinator need not count anyway. *)
 KeepsReplies == disk' = disk => \A c, r \in Node : reply'[c][r] = NoReply => reply[c][r] = NoReply
 
 (* Values that cannot matter with one move do not distinguish states. *)
 Essence ==
     LET BeforeMove(highest) == IF 0 \in DOMAIN highest THEN highest[0] ELSE None
-        Own(n) == IF n \in Returning THEN past[n] ELSE <<past[n].copied, past[n].arrived>>
+        Own(n) == IF n \in Returning THEN past[n] ELSE [past[n] EXCEPT !.voted = 0, !.kept = (@ >= Move)]
     IN  <<vars, view, began, gathered, [n \in Node |-> Own(n)], HasVotedAfter(2, ViewIn(Move)),
           [n \in Losing |-> past[n].voted], repliedIn, reportedIn, received,
-          BeforeMove(required), BeforeMove(answered), epochs, returned, readStart, ReportsMax = 0 \/ wasFenced>>
+          BeforeMove(required), BeforeMove(answered), epochs, returned, readStart, forgotten>>
 
 -----------------------------------------------------------------------------
-Includes(h, b) == b > forgotten => Members(HeadAt(b).recent) \subseteq Members(h.recent)
+(* Once a deletion is collected, the path begins again with an empty head.  That head stands    *)
+(* for the deletion and the writes before it.                                                   *)
+WritesIn(h) ==
+    LET deleted == Members(HeadAt(forgotten.accepted).recent)
+    IN  Members(h.recent) \cup IF Members(h.recent) \cap deleted = {} THEN deleted ELSE {}
+
+Includes(h, b) == Members(HeadAt(b).recent) \subseteq WritesIn(h)
 
 (* Whatever their epochs, no proposal overwrites unseen a head that a client was given. *)
 ProposalsAgree ==
@@ -125,7 +130,7 @@ ReturnedWritesSurvive == \A b \in returned, r \in Keepers : disk[r].behind \/ In
 (* A read includes every head that a client had been given before the read began. *)
 ReadsStayFresh ==
     \A q \in DOMAIN readStart, b \in DOMAIN proposed \cup {None} :
-        wasFenced /\ (\E earlier \in readStart[q] : ~Includes(HeadAt(b), earlier)) =>
+        (\E earlier \in readStart[q] : ~Includes(HeadAt(b), earlier)) =>
             \A c \in Node, counted \in Quorums : ~ENABLED MovingRead(c, q, counted, b)
 
 THEOREM AMovingRegisterKeepsItsWrites ==

@@ -26,7 +26,7 @@ MoveStep ==
     \/ /\ view[1].epoch = Move /\ received = {}
        /\ \/ CopyRead \notin DOMAIN reads /\ accepted[1] # None /\ MovingReport(1, CopyRead)
           \/ \E b, promise \in Ballot : past[2].copied = 0 /\ Copy(2, Move, CopyRead, {1}, b, promise)
-          \/ Receive(2, Move)
+          \/ FenceMove(1, Move) \/ Receive(2, Move)
 
 WriteStep(b) ==
     \/ used[Owner(b)] = None /\ ~Claiming(b) /\ MovingPrepare(Owner(b), b)
@@ -66,7 +66,7 @@ CountStep(c, counted) ==
     \/ MovingPropose(c, used[c], None, counted, ChangeAt(used[c])) /\ UNCHANGED history
     \/ /\ MovingAcknowledge(c, used[c], counted)
        /\ returned' = returned \cup {used[c]}
-       /\ UNCHANGED <<readStart, wasFenced>>
+       /\ UNCHANGED readStart
 
 (* To save states, the group changes only for a coordinator that has replies to count. *)
 RegroupFor(c, counted) ==
@@ -78,8 +78,12 @@ RegroupFor(c, counted) ==
     /\ \A r \in counted : HasReplied(r)
     /\ Regroup(Exactly(counted))
 
+(* To save states, a fence is counted at once.  Only a source that may restart delays its fence. *)
 MCNext ==
-    IF group = Exactly(Node)
+    IF past[1].kept = Move /\ past[2].fenced = 0 THEN CountFences(2, Move, {1}) /\ UNCHANGED history
+    ELSE IF view[1].epoch = Move /\ past[1].kept = 0 /\ 1 \notin Returning
+    THEN FenceMove(1, Move) /\ UNCHANGED history
+    ELSE IF group = Exactly(Node)
     THEN /\ \/ MoveStep \/ ForgetStep \/ LostDiskStep
             \/ \E b \in Ballot : WriteStep(b)
             \/ \E c \in Node, counted \in Quorums : RegroupFor(c, counted)

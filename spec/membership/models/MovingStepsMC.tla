@@ -13,8 +13,8 @@ Left == 99
 
 AnyInit ==
     \E replicas \in {Node}, preferred \in {1}, writeQuorum \in {2}, first \in {ViewIn(0)} :
-        \E later \in {{}, Decided}, receives \in SUBSET {Arrival}, b \in {None, 6} :
-            MovingInitFor(replicas, preferred, writeQuorum, first, later, receives, b)
+        \E later \in {{}, Decided}, receives \in SUBSET {Arrival}, fenced \in [Node -> {0}] \cup [Node -> {Move}] :
+            MovingInitFor(replicas, preferred, writeQuorum, first, later, receives, fenced)
 
 AnyStep ==
     \/ \E g \in AnyGroup : Regroup(g)
@@ -22,7 +22,8 @@ AnyStep ==
         \/ MovingRestart(n) \/ MovingLose(n) \/ Drop(n)
         \/ \E c \in Node : MovingFenceDisk(c, n)
         \/ \E v \in AnyView : Enter(n, v)
-        \/ \E move \in 0..2 : Receive(n, move)
+        \/ \E move \in 0..2 :
+            FenceMove(n, move) \/ Receive(n, move) \/ \E counted \in SUBSET Node : CountFences(n, move, counted)
         \/ \E q \in ReadId :
             \/ MovingReport(n, q) \/ MovingGather(n, q)
             \/ \E counted \in SUBSET Node : MovingBack(n, q, counted)
@@ -39,7 +40,7 @@ AnyStep ==
                 \/ \E move \in 0..2, promise \in Ballot \cup {None} : Copy(n, move, q, counted, b, promise)
 
 Tour ==
-    \/ toured = 0 /\ forgotten = 6 /\ arrivals # {} /\ Enter(1, ViewIn(Move))
+    \/ toured = 0 /\ past[2].fenced = 0 /\ arrivals # {} /\ Enter(1, ViewIn(Move))
     \/ toured = 1 /\ Enter(2, ViewIn(Move))
     \/ toured = 2 /\ MovingClaim(1, 1, None, ChangeAt(1))
     \/ toured = 3 /\ MovingAccept(2, 1)
@@ -60,14 +61,16 @@ Tour ==
     \/ toured = 18 /\ Enter(1, ViewIn(Move))
     \/ toured = 19 /\ MovingReport(1, 2)
     \/ toured = 20 /\ Regroup(Exactly(Node))
-    \/ toured = 21 /\ Enter(1, ViewIn(Move + 1))
+    \/ toured = 21 /\ FenceMove(1, Move)
+    \/ toured = 22 /\ CountFences(2, Move, {1})
+    \/ toured = 23 /\ Enter(1, ViewIn(Move + 1))
 
 StepsNext ==
     /\ \/ Tour /\ toured' = toured + 1
        \/ toured # Left /\ AnyStep /\ toured' = Left
     /\ UNCHANGED history
 
-StepsInit == AnyInit /\ toured = 0 /\ returned = {} /\ readStart = <<>> /\ wasFenced = TRUE
+StepsInit == AnyInit /\ toured = 0 /\ returned = {} /\ readStart = <<>>
 
 StepsSpec == StepsInit /\ [][StepsNext]_<<movingVars, history, toured>>
 

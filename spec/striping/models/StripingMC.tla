@@ -43,7 +43,8 @@ MCView == {OnlyView}
 Home == {<<i, i>> : i \in 0..(K + Local + M - 1)}
 
 MCInit ==
-    /\ code \in Code /\ views = View /\ located = Node \X View
+    /\ code \in Code /\ views = View /\ entered = {}
+    /\ references = {} /\ isStored = IsWritten
     /\ disk = IF IsWritten THEN Home ELSE {}
     /\ named = IF IsWritten THEN Replica ELSE {}
     /\ corrupt = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}

@@ -34,7 +34,7 @@ def test_every_mutant_of_stripes_has_its_scenario() -> None:
     [
         ("acknowledged-at-k", "Survives"),
         ("acknowledged-on-too-few-disks", "Survives"),
-        ("denied-while-named", r"\in pins"),
+        ("denied-while-named", r"\in references"),
         ("denied-while-pinned", r"\in pins"),
         ("retired-unverified", "verified"),
     ],
