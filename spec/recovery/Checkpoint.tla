@@ -80,7 +80,8 @@ Init ==
     /\ settingsOf = [s \in {} |-> {}] /\ noted = {} /\ learned = [k \in {} |-> {}]
     /\ left = {} /\ retired = {} /\ listed = {} /\ obsolete = {}
 
-(* A node that finds no usable manifest begins a series without sections, which replaces no other yet. *)
+(* A node that finds no usable manifest begins a series without sections, which replaces no other *)
+(* yet.                                                                                           *)
 ReadManifest(n, m, isRewound) ==
     /\ See(n, m)
     /\ rewound' = IF isRewound THEN rewound \cup {m.series} ELSE rewound
@@ -167,10 +168,12 @@ VacateOrigin(n, origin) ==
     /\ obsolete' = obsolete \cup {s \in ListedAt(n, origin) : origin \in left \/ s \notin NotedSeries}
     /\ UNCHANGED <<left, listed>> /\ OnlySeriesChange
 
-(* The cluster can no longer write to the origin, so the operator must delete the checkpoint there. *)
+(* The cluster can no longer write to the origin, so the operator must delete the checkpoint *)
+(* there.                                                                                    *)
 AbandonOrigin(origin) == Retire(origin) /\ UNCHANGED <<left, listed, obsolete>> /\ OnlySeriesChange
 
-(* A node lists the chunks before it reads the manifest, because a series that begins later is no garbage. *)
+(* A node lists the chunks before it reads the manifest, because a series that begins later is no *)
+(* garbage.                                                                                       *)
 ListSeries(n, series) ==
     listed' = listed \cup {<<n, series>>} /\ UNCHANGED <<left, retired, obsolete>> /\ OnlySeriesChange
 DeleteSeries(series) == series \in obsolete /\ UNCHANGED vars

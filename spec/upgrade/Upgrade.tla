@@ -113,7 +113,8 @@ FinalizeUpgrade(n) ==
     /\ confirmed' = [confirmed EXCEPT ![n] = @ \cup {n}]
     /\ UNCHANGED <<ofMembers, release, running, version, lost, misread>>
 
-(* A disk takes the new format. The node that has asked for it may have stopped, or may never get the response. *)
+(* A disk takes the new format.  The node that has asked for it may have stopped, or may never *)
+(* get the response.                                                                           *)
 RaiseFormat(n) ==
     /\ n \in running /\ release[n] = 2 /\ isRequested
     /\ prepared' = [prepared EXCEPT ![n] = 2]
