@@ -81,10 +81,14 @@ def on_collect(
     accepted: Ballot,
     states: Mapping[str, State],
 ) -> Step:
-    """Return the step that deletes the row of a tombstone (spec: Collect).
+    """Return the step that deletes the row of a tombstone (spec: Collect, and then Floor).
 
     The step is taken only if the register is still a forgettable tombstone at the ballot `accepted`. Its promise and
     generation are preserved in the slot's floor.
+
+    The promise rises to the highest one in `states`. A coordinator may still hold another replica's promise with an
+    older head. If this replica then promised the same ballot with no head, the coordinator would build on the older
+    head, and use generations again.
 
     Args:
         read: The trace id of the read that gathered `states`.
@@ -105,7 +109,8 @@ def on_collect(
         is_tiered=bool(register.origin),
     )
     assert register.head is None or not register.head.versions, "no version is ever forgotten"
-    left = Register(register.promised, NO_BALLOT, vacant(register.generation))
+    promised = max([register.promised, *(state.promised for state in states.values())])
+    left = Register(promised, NO_BALLOT, vacant(register.generation))
     return Step(left, True, collect, forgets=True)
 
 

@@ -52,7 +52,10 @@ log = structlog.get_logger(__name__)
 
 
 class _Flight:
-    """The jobs of one path between decision and publication. `newest` is None once one of them has failed."""
+    """The jobs of one path between decision and publication.
+
+    `newest` is None if further steps must wait in `after`, because a job has failed or raises the floor.
+    """
 
     __slots__ = ("after", "jobs", "newest", "readers")
 
@@ -426,6 +429,8 @@ class Registers(Collector):
         if flight is None:
             flight = self._in_flight[job.path] = _Flight(step.register)
         flight.newest = step.register
+        if job.raises_floor:  # Floor is not a durable event, so it must be traced before the next step is committed
+            flight.newest = None
         flight.jobs += 1
         self._commits[self._disks.by_slot[job.slot]].add(job)
 
@@ -440,6 +445,8 @@ class Registers(Collector):
                 event_id = self._tracer.emit_durable(job.encoded, job.number, disk.number)
             elif step.event is not None:
                 event_id = self._tracer.emit(step.event)
+            if job.raises_floor:
+                self._trace_floor(job.path, step.register)
             if step.forgets and step.register.promised:
                 floor = self._floors.get(job.slot, UNPROMISED)
                 self._floors[job.slot] = raised_floor(floor, step.register)
@@ -562,9 +569,12 @@ class Registers(Collector):
         """
         floor = self._floors.get(self._slot_of(path), UNPROMISED) if self._floors else UNPROMISED
         if floor.promised:
-            generation = floor.head.generation if floor.head else 0
-            self._tracer.emit(events.Floor(path=path, ballot=floor.promised, generation=generation))
+            self._trace_floor(path, floor)
         return floor
+
+    def _trace_floor(self, path: str, floor: Register) -> None:
+        generation = floor.head.generation if floor.head else 0
+        self._tracer.emit(events.Floor(path=path, ballot=floor.promised, generation=generation))
 
     # -- changes of the disks (impl/node/disks)
 

@@ -88,6 +88,11 @@ class PendingStep:
         self.size_bytes = len(head.body) if head is not None and head.body is not None else 0
 
     @property
+    def raises_floor(self) -> bool:
+        """Whether the step deletes the row and also raises its promise, which is traced as a separate Floor event."""
+        return self.step.forgets and self.step.register.promised > self.found.promised
+
+    @property
     def may_use_reserve(self) -> bool:
         """Whether the step frees space or needs almost none, and may therefore use the reserve of a full disk.
 

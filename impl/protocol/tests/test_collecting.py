@@ -9,7 +9,7 @@ from impl.protocol.garbage import is_forgettable, may_collect, may_have_accepted
 from impl.protocol.messages import Accept, Prepare, State
 from impl.protocol.operations import Delete, Put
 from impl.protocol.origin_fields import OriginTerms
-from impl.protocol.proposer import highest_accepted, window_has_passed
+from impl.protocol.proposer import highest_accepted, propose, window_has_passed
 from impl.protocol.tiering import on_confirm
 
 GROUP = ReplicaSet(("n1", "n2", "n3"), 2)
@@ -102,6 +102,34 @@ def test_generations_continue_after_a_tombstone_is_collected() -> None:
     assert present(found) is None
     made = apply(PUT, found).head
     assert isinstance(made, Head) and (made.generation, made.version_ids) == (3, (0,))
+
+
+def test_a_late_prepare_does_not_continue_from_an_older_tombstone() -> None:
+    registers = dict.fromkeys(GROUP.nodes, DELETED)
+
+    def states(*nodes: str) -> dict[str, State]:
+        return {node: State(at.promised, at.accepted, at.head) for node, at in registers.items() if node in nodes}
+
+    def prepare(ballot: Ballot, *nodes: str) -> dict[str, State]:
+        steps = {node: on_prepare(registers[node], Prepare("p", ballot)) for node in nodes}
+        registers.update({node: step.register for node, step in steps.items()})
+        return states(*(node for node in nodes if steps[node].taken))
+
+    def collect(node: str) -> None:
+        accepted, reports = registers[node].accepted, states(*GROUP.nodes)
+        assert may_collect(accepted, GROUP, reports)
+        registers[node] = on_collect(registers[node], "p", "r", accepted, reports).register
+
+    promises = prepare(late := Ballot(9, "n4"), "n3")
+    collect("n3")
+    for ballot, change in ((Ballot(3, "n1"), Put(write_id="w3", etag="e")), (Ballot(4, "n1"), Delete("w4"))):
+        head = propose(change, ballot, NO_BALLOT, prepare(ballot, "n1", "n2")).result.head
+        for node in ("n1", "n2"):
+            registers[node] = on_accept(registers[node], Accept("p", ballot, head, NO_BALLOT)).register
+    collect("n1")
+    promises |= prepare(late, "n1") or prepare(late, "n2")
+    made = propose(Put(write_id="w5", etag="e"), late, NO_BALLOT, promises).result.head
+    assert made is not None and made.generation == 5
 
 
 def test_a_write_that_may_have_been_forgotten_is_not_made_again() -> None:

@@ -12,9 +12,10 @@ import pytest
 
 from impl.base import metrics
 from impl.base.errors import AmberioError, DiskFull, NotReady, Overloaded
-from impl.base.model import UNPROMISED
+from impl.base.model import UNPROMISED, Ballot, Register
 from impl.config.limits import AdvancedSettings
 from impl.protocol import events
+from impl.protocol.acceptor import Step
 from impl.storage.listing import unpacked
 from impl.storage.queries import Queries
 from impl.storage.steps import Committed
@@ -43,6 +44,29 @@ def test_a_state_is_not_visible_before_it_is_durable(tmp_path: Path) -> None:
             assert await cold_read in (UNPROMISED, (await cold).register)
 
     asyncio.run(scenario())
+
+
+def test_a_raised_floor_is_traced_before_the_next_step_is_decided(tmp_path: Path) -> None:
+    """If both steps shared a commit, a crash could leave their events in the trace without the Floor between them."""
+    floor, seen = Register(Ballot(9, "n2")), list[object]()
+
+    class Watching(Remembering):
+        def emit(self, event: events.TraceEvent) -> str:
+            seen.append(event)
+            return super().emit(event)
+
+    def look(register: Register) -> Step:
+        seen.append(register)
+        return Step(register, False, None)
+
+    async def scenario() -> None:
+        async with opened(tmp_path, tracer=Watching()) as store:
+            await store.registers.apply("a", 1, accepting("a", 1))
+            store.registers.apply_then("a", 1, lambda _: Step(floor, True, None, forgets=True), lambda _: None)
+            await store.registers.apply("a", 1, look)
+
+    asyncio.run(scenario())
+    assert seen == [events.Floor(path="a", ballot=floor.promised, generation=0), floor]
 
 
 def test_a_read_that_waits_behind_a_step_sees_it(tmp_path: Path) -> None:

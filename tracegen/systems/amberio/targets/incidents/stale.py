@@ -13,8 +13,8 @@ from impl.base.errors import NoQuorum
 from impl.node.parts.uploads import HEDGE_S
 from tracegen.systems.amberio.client.retrying import BLOBS
 from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.scripting import expect, texts, until, versioning
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
+from tracegen.systems.amberio.scripting import POLL_S, expect, texts, until, versioning
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, Incident, IncidentSite
 
 BUCKET: Final = "stale"
 MISSED: Final = ("created", "replaced", "deleted", "revived")
@@ -88,6 +88,36 @@ async def stale_node_has_promised(site: IncidentSite) -> None:
     await until("n3 has caught up", lambda: all(site.deployment.rows("n3").get(path) for path in site.bodies))
 
 
+async def promise_outlives_two_tombstones(site: IncidentSite) -> None:
+    """A write reuses no generation if its path is written, deleted and forgotten between two of its promises."""
+    first, second, third = site.deployment.runtime("n1").node.locate("a")[1].nodes
+    (coordinator,) = set(site.cluster.nodes) - {first, second, third}
+    slow = [site.cluster.wire(coordinator, node) for node in (first, second)]
+
+    async def put_and_delete() -> None:
+        await site.client.must(201, "PUT", "a", b"brief", at=first)
+        await site.delete("a", at=first)
+
+    async def until_forgotten(node: str) -> None:
+        await until(f"{node} has forgotten the path", lambda: "a" not in site.deployment.rows(node), FAST_POLL_S)
+
+    await site.put(*["raises-the-ballots"] * 20, size_bytes=1, at=coordinator)
+    await put_and_delete()
+    for wire in slow:
+        wire.stall()
+    late = asyncio.ensure_future(site.client.must(201, "PUT", "a", b"late", at=coordinator))
+    await until_forgotten(third)
+    await put_and_delete()
+    deleted_at = max(site.deployment.rows(node)["a"] for node in (first, second))
+    await until_forgotten(first)
+    for wire in slow:
+        wire.open()
+    await late
+    site.bodies["a"] = b"late"
+    await asyncio.sleep(POLL_S)
+    expect("the generation of the late write", site.deployment.rows(third)["a"], deleted_at + 1)
+
+
 async def _fail_to_read(site: IncidentSite, path: str) -> bool:
     """Attempt a read inside n3 without a quorum, which leaves a promise for the path there. Always return True.
 
@@ -136,4 +166,7 @@ INCIDENTS: Final = {
     "stale-node-is-left-alone": Incident(stale_node_is_left_alone, HEALING),
     "last-copy-is-slow": Incident(last_copy_is_slow, UNHEALED),
     "stale-node-has-promised": Incident(stale_node_has_promised, HEALING),
+    "promise-outlives-two-tombstones": Incident(
+        promise_outlives_two_tombstones, replace(HEALING, nodes=4, heal_every_s=3.0, tombstone_grace_s=0.2)
+    ),
 }
