@@ -8,6 +8,9 @@ import pytest
 
 from checker.history import Anomaly, Model, Operation, check_history
 from checker.tests.history.test_command import of_keys
+from checker.verify import Options, verify
+from integration.traces.forgeries import CLUSTER
+from integration.traces.healing_traces import LOST, HealingBuilder
 from integration.traces.recombination import write
 from integration.traces.test_pieces import in_pieces
 from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
@@ -47,3 +50,10 @@ def test_a_foreign_object_that_was_read_before_verification_began_may_be_replace
     refused = in_pieces([run], NODES).refused
     expect("the refusal of the path whose trace is complete", refused.get(late.path), None)
     assert refused == {}
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The replay misses two errors in collecting a tombstone")
+def test_a_collection_cannot_count_another_replicas_report_from_before_the_tombstone(tmp_path: Path) -> None:
+    trace = HealingBuilder("reported early")
+    trace.collect_with_early_reports([LOST])
+    assert verify(write(tmp_path, [(trace.path, trace.behaviour())], CLUSTER), Options()).status != "accepted"

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from integration.traces.forgeries import NON_REPLICA, Forgery
 from integration.traces.healing_traces import GATHERING, LATE_ROUND, LOST, OTHERS, HealingBuilder
-from integration.traces.tiering_traces import A, B
+from integration.traces.tiering_traces import NODES, A, B
 
 Script = Callable[[HealingBuilder], object]
 _FORGERIES: Final[list[tuple[str, str, str, Script]]] = []
@@ -99,6 +99,23 @@ def a_collection_while_a_replica_has_the_object(trace: HealingBuilder) -> None:
     trace.write(A)
     trace.write(None, on=OTHERS)
     trace.collect("n1", is_tiered=False)
+
+
+@_against("ReplayCollect", "HasReported")
+def a_collection_by_a_read_from_before_the_tombstone(trace: HealingBuilder) -> None:
+    trace.collect_with_early_reports(NODES)
+
+
+@_against("ReplayPromise", "~OwesFloor")
+def a_promise_that_was_reported_to_a_collection(trace: HealingBuilder) -> None:
+    trace.promise(trace.collect_below_a_promise(), ["n1"])
+
+
+@_against("ReplayReport", "~OwesFloor")
+def a_report_with_a_floor_below_a_reported_promise(trace: HealingBuilder) -> None:
+    trace.collect_below_a_promise()
+    trace.floor("n1", [LATE_ROUND - 1, LOST], 2)
+    trace.report("n1")
 
 
 @_against("Floor", "MayVote(r)")
@@ -225,17 +242,18 @@ def a_gathering_with_the_id_of_an_old_read(trace: HealingBuilder) -> None:
     trace.replace_disk()
 
 
-@_against("Back", "FencedByAll(n)")
-def back_before_all_know_of_the_loss(trace: HealingBuilder) -> None:
-    trace.prepare()
-    trace.lose()
-    trace.back([trace.report(node, GATHERING) for node in OTHERS])
-
-
 @_against("Back", "n \\in group.replicas => q")
 def back_without_having_asked(trace: HealingBuilder) -> None:
     trace.prepare()
     trace.back(trace.notify(trace.replace_disk()), read="another")
+
+
+@_against("ReplayBack", "HasGathered")
+def back_by_a_gathering_for_an_earlier_disk(trace: HealingBuilder) -> None:
+    trace.prepare()
+    notifications = trace.notify(trace.replace_disk())
+    trace.fence_disk(trace.lose())
+    trace.back(notifications)
 
 
 @_against("Back", "n \\in group.replicas => counted")

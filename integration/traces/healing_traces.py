@@ -84,6 +84,25 @@ class HealingBuilder(TraceBuilder):
         self.nodes[node].promised = ballot
         return self.add(node, "Floor", ballot=ballot, generation=generation)
 
+    def collect_below_a_promise(self) -> TraceEntry:
+        """Add events in which n1 collects a tombstone after `LOST`, whose promise is higher; return that `Prepare`."""
+        self.write(A)
+        self.write(None)
+        (promise,) = self.prepare(by=[LOST])
+        self.collect(LOST, is_tiered=False)
+        self.collect("n1", is_tiered=False)
+        return promise.causes[0]
+
+    def collect_with_early_reports(self, early: Sequence[str]) -> None:
+        """Add events in which n1 collects a tombstone, although the nodes `early` reported before it was proposed."""
+        self._round = 1
+        self._accepts = self.prepare("n1", by=NODES, round=self._round)
+        reports = [self.report(node) for node in early]
+        self.read_of_nothing()
+        reports += [self.report(node) for node in NODES if node not in early]
+        found = self._was("n1") | self._record("n1")
+        self.add("n1", "Collect", *reports, read="r0", counted=_nodes(reports), is_tiered=False, **found)
+
     def _newest(self) -> dict[str, Any]:
         return {**self._head, "write_id": f"w{self._chosen[0]}"}
 
@@ -137,10 +156,17 @@ def write_ids_are_forgotten_with_the_tombstone(trace: HealingBuilder) -> TraceBu
     return trace
 
 
+def a_floor_rises_to_the_reported_promises(trace: HealingBuilder) -> TraceBuilder:
+    trace.floor("n1", trace.collect_below_a_promise().fields["ballot"], 2)
+    trace.report("n1")
+    return trace
+
+
 _VALID: Final = (
     a_new_disk_is_empty,
     a_head_is_taken_over_and_proposed_again,
     a_row_is_recovered_without_its_origin_record,
     only_a_promise_is_taken_over,
     write_ids_are_forgotten_with_the_tombstone,
+    a_floor_rises_to_the_reported_promises,
 )

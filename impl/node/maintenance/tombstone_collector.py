@@ -184,6 +184,8 @@ class TombstoneCollector(Job):
         states = await self._states(group, request)
         if epoch != self._fence.epoch or not may_collect(accepted, group, states):
             return False
+        if states[self._node_id].accepted != accepted:
+            return False  # collected meanwhile; if it comes back, it needs a new read (HasReported of RegisterTrace)
         decide = partial(
             on_collect,
             path=path,
