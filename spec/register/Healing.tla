@@ -41,7 +41,8 @@ HoldsNothingElse(s, q, b) ==
 (* holds the same head, or that it holds nothing and has promised to accept nothing     *)
 (* older.  Every replica must have reported, because one that did not may hold what was *)
 (* deleted; and the ballots must be equal, because two heads may share a generation.    *)
-(* The reports may be old: whatever replicas hold and promise since then is only newer. *)
+(* The read must have begun after b was proposed, and a Floor must follow: see `Rules`  *)
+(* in proof/RegisterHistory.tla.                                                        *)
 Collect(r, q, b, counted) ==
     /\ MayVote(r)
     /\ b # None
@@ -180,8 +181,8 @@ Back(n, q, counted) ==
     /\ UNCHANGED <<group, accepted, used, proposed, reply, reads>>
 
 -----------------------------------------------------------------------------
-(* Any number of disks may be lost here, and so may what was acknowledged. *)
-(* LostMC shows what clients can rely on if one disk is lost.              *)
+(* Any number of disks may be lost here, and so may what was acknowledged.  RegisterProof shows *)
+(* what clients can rely on in the behaviours that follow the three `Rules` of RegisterHistory. *)
 HealingNext ==
     \/ Next
     \/ \E r \in Node, q \in DOMAIN reads : Collect(r, q, accepted[r], group.replicas)

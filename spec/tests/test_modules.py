@@ -51,10 +51,10 @@ def parse(folder: Path, modules: list[Path]) -> list[str]:
 
 
 def test_every_module_parses_without_a_warning(tmp_path: Path) -> None:
+    """The proofs are left to `make proof`, because they extend the library of TLAPS."""
     write_generated_modules(tmp_path)
-    assert (
-        parse(tmp_path, sorted(write_modules(module_texts(module_folders(SPECS)), tmp_path / "specs").iterdir())) == []
-    )
+    texts = {name: text for name, text in module_texts(module_folders(SPECS)).items() if not name.endswith("Proof")}
+    assert parse(tmp_path, sorted(write_modules(texts, tmp_path / "specs").iterdir())) == []
 
 
 def test_modules_and_models_fit_into_120_columns_and_their_comment_boxes_into_100() -> None:

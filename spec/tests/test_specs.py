@@ -77,20 +77,21 @@ def test_every_spec_mutant_changes_exactly_one_line() -> None:
 
 
 def test_every_model_of_tiering_checks_every_invariant() -> None:
-    """The models `foreign` and `dropped` are exempt.
+    """The models `foreign` and `dropped*` are exempt.
 
     In `foreign`, another writer may destroy the only copy of a body. In `dropped`, requests outlive their register, and
     may undo a later deletion for a while.
     """
     models = [each for each in SUITES["tiering"].models if each.module.stem == "TieringMC"]
-    assert len({each.invariants for each in models if each.name not in ("foreign", "dropped")}) == 1
+    assert len({each.invariants for each in models if not each.name.startswith(("foreign", "dropped"))}) == 1
 
 
 def test_every_model_of_the_register_checks_every_invariant() -> None:
     source = tla_source.read(tlc.locate().parser, [SPECS / "register"], "RegisterPromises")
     promises = {each.name for each in source.definitions["Promises"].conjuncts}
+    special = ("commute", "listed", "linear", "deep-linear", "progress", "steps", "heads", "proof")
     for bounded in REGISTER.models:
-        if not bounded.name.startswith(("commute", "listed", "linear", "deep-linear", "progress", "steps", "heads")):
+        if not bounded.name.startswith(special):
             assert promises | {"TypeOK"} <= set(bounded.invariants), bounded.name
 
 

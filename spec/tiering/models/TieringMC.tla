@@ -331,11 +331,18 @@ MCNext ==
 
 MCSpec == MCInit /\ [][MCNext]_allVars
 
-(* The register of a clean object is evicted from all replicas.  Its requests for an absent *)
-(* object may live on, and undo a later deletion until that is finalized.                   *)
+(* No round or request for a head before generation g is alive. *)
+NothingBefore(g) ==
+    /\ \A r \in requests : r.head.generation >= g
+    /\ \A n \in Node : round[n].generation > 0 => round[n].generation >= g
+
+(* The register of a clean object is evicted from all replicas.  Its requests for an absent       *)
+(* object may live on, and undo a later deletion until that is finalized.  Those of earlier heads *)
+(* are dead: a register that has replaced or deleted an object is kept for a request's lifetime.  *)
 Drop(n) ==
     /\ has[n] = newest /\ newest > 0 /\ ~IsDeleted(newest)
     /\ NamesNoBytes(newest)
+    /\ NothingBefore(newest)
     /\ ForgetRecord(n, newest, TRUE)
     /\ has' = [m \in Node |-> 0]
     /\ evicted' = [m \in Node |-> FALSE]
@@ -427,6 +434,7 @@ THEOREM TheOriginCatchesUp == MCSpec => []ConvergesWhenQuiet
 (* What the models begin with, and what is written in them. *)
 SameBytesAgain == <<1, 2, 1>>
 AgainAndGone == <<1, 2, 1, Deleted>>
+GoneAndAgain == <<1, 2, Deleted, 1>>
 UnchangedBytes == <<1, 1, 1>>
 DeletedAndAgain == <<1, Deleted, 1>>
 WrittenAndDeleted == <<1, Deleted>>
