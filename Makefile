@@ -14,7 +14,7 @@ MINUTES ?= 60
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder \
   $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
+.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model proof mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
 
 # These stamps make a second `make` cost nothing. The first stands for the packages of `pip install .`, and the second
 # for those that the tests need as well.
@@ -83,6 +83,9 @@ test-deep: atheris  ## every test at full size (hours; needs root); resumes wher
 
 model: .venv/.ready  ## check every bounded model, the long ones too, and refute every spec mutant (an hour or more)
 	$(BIN)/pytest --numprocesses $(JOBS) -vv spec/tests
+
+proof: .venv/.runtime  ## have an installed TLAPS check the proofs, and record that; OPTIONS=--help: the options
+	@$(BIN)/python -m ci.proof $(OPTIONS)
 
 ##@ Search for bugs
 

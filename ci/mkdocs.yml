@@ -119,6 +119,7 @@ nav:
       - The design:
           - Architecture: internals/architecture.md
           - Design decisions: internals/decisions.md
+          - The proof: internals/proof.md
           - How origins work: internals/origins.md
           - How recovery works: internals/recovery.md
           - Storage engines: internals/engines.md

@@ -47,10 +47,12 @@ class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def digest(model: BoundedModel) -> str:
     """Return a digest of a model's configuration and of all modules that it uses, ignoring comments and blank lines."""
     modules = dependencies(module_texts(model.directories), model.module.stem)
-    texts = [
-        without_comments(model.config.read_text(encoding="utf-8")),
-        *sorted(map(without_comments, modules.values())),
-    ]
+    config = without_comments(model.config.read_text(encoding="utf-8"))
+    return digest_of([config, *sorted(map(without_comments, modules.values()))])
+
+
+def digest_of(texts: Iterable[str]) -> str:
+    """Return a digest of some texts that ignores blank lines, and spaces at the ends of lines."""
     lines = (line.rstrip() for text in texts for line in text.splitlines())
     return hashlib.sha256("\n".join(filter(None, lines)).encode()).hexdigest()[:DIGEST_DIGITS]
 
