@@ -133,7 +133,7 @@ IsHandedOver(receipts, proposals, responses) ==
         /\ IsCovered(proposals, receipt.move, receipt.promised)
         /\ IsCovered(responses, receipt.move, receipt.accepted)
 
-Shows(receipt) == IsHandedOver({receipt}, required, answered) /\ received' = received \cup {receipt}
+AddsReceipt(receipt) == IsHandedOver({receipt}, required, answered) /\ received' = received \cup {receipt}
 
 (* A receiver need not hold a path that was forgotten before.  It takes over the floor of the   *)
 (* slot instead, which a trace shows only when the path is next used.                           *)
@@ -143,15 +143,15 @@ HasOnlyFloor(n) == accepted'[n] = None /\ forgotten # NothingForgotten
 GivesReceipt(n, move) ==
     LET excused == IF HasOnlyFloor(n) THEN forgotten ELSE NothingForgotten
     IN
-    /\ Shows([move |-> move, promised |-> Max(promised'[n], excused.promised),
-              accepted |-> Max(accepted'[n], excused.accepted)])
+    /\ AddsReceipt([move |-> move, promised |-> Max(promised'[n], excused.promised),
+                    accepted |-> Max(accepted'[n], excused.accepted)])
     /\ past' = [past EXCEPT ![n].arrived = Max(@, move),
                             ![n].owesFloor = IF HasOnlyFloor(n) THEN move ELSE 0]
 
 (* A receiver that had only a floor shows it before it next promises or accepts. *)
 ShowsFloor(r) ==
     IF past[r].owesFloor = 0 THEN UNCHANGED received
-    ELSE Shows([move |-> past[r].owesFloor, promised |-> promised[r], accepted |-> forgotten.accepted])
+    ELSE AddsReceipt([move |-> past[r].owesFloor, promised |-> promised[r], accepted |-> forgotten.accepted])
 
 Votes(r, c) ==
     /\ ShowsFloor(r)

@@ -32,7 +32,8 @@ GatheringsAfter(e) ==
 (* the tombstone.  A trace does not show when the other replicas were asked.                     *)
 HasReported(r, q, b) == \E report \in ReportsBy(r, q) : report.accepted = b
 
-(* After Collect, a replica raises its floor to the reported promises before it promises or reports. *)
+(* After Collect, a replica raises its floor to the reported promises before it promises or *)
+(* reports.                                                                                 *)
 OwesFloor(r) == \E owed \in floorsOwed : owed.node = r
 
 (* A request may arrive twice, and the collector may have seen only the lowest answer.  A report *)
