@@ -52,7 +52,7 @@ def digest(model: BoundedModel) -> str:
 
 
 def digest_of(texts: Iterable[str]) -> str:
-    """Return a digest of some texts that ignores blank lines, and spaces at the ends of lines."""
+    """Return a digest of some texts. Blank lines and trailing spaces do not affect it."""
     lines = (line.rstrip() for text in texts for line in text.splitlines())
     return hashlib.sha256("\n".join(filter(None, lines)).encode()).hexdigest()[:DIGEST_DIGITS]
 

@@ -60,9 +60,14 @@ def prove(checker: ProofChecker, proofs: Proofs, modules: Sequence[str]) -> bool
 
 
 def try_mutants(checker: ProofChecker, proofs: Proofs, modules: Sequence[str]) -> bool:
-    """Try the mutants whose lemmas are in these modules, print the verdict, and return whether each broke its lemma."""
+    """Try the mutants whose lemmas are in these modules, print the verdict, and return whether each broke its lemma.
+
+    Raises CannotCheck if there is no such mutant.
+    """
     known = [pair for spec in sorted(set(map(proofs.spec_of, proofs.files))) for pair in proofs.mutants(spec)]
     results = [checker.is_broken_by(mutant, lemma) for mutant, lemma in known if lemma.module in modules]
+    if not results:
+        raise CannotCheck(f"no mutant is assigned to a lemma of {', '.join(modules)}; name other modules, or none")
     print(f"{sum(results)} of {len(results)} mutants break their lemma; {len(known) - len(results)} were not tried")
     return all(results)
 

@@ -263,7 +263,7 @@ class AbandonOrigin(_OfOrigin, frozen=True):
 
 
 class ListSeries(_OfCheckpoint, frozen=True):
-    """A node has listed the chunks at an origin, and has found some of this series of manifests."""
+    """A node has listed the chunks at an origin, and has found at least one that belongs to this checkpoint."""
 
 
 class DeleteSeries(_OfCheckpoint, frozen=True):

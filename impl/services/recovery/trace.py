@@ -76,7 +76,7 @@ class CheckpointTrace:
             self._tracer.emit(events.RelyOnSettings(*series, path, generation, record.saved_generations(path)[0]))
 
     def scan(self, name: str, digest: str) -> None:
-        """Emit `ScanTables` if the section whose registers have this digest is one of tables."""
+        """Emit `ScanTables` with the digest of a section's registers, if that section holds a bucket's tables."""
         if name.startswith(TABLES_START):
             self._tracer.emit(events.ScanTables(name, digest))
 
