@@ -21,16 +21,16 @@ import typer
 
 from checker.progress import Progress
 from ci.reach.statements import SOURCES, lines_in_functions
-from tracegen.search.coverage import features, ranked
-from tracegen.search.mutants import written_scenarios
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.reached import Reached
-from tracegen.systems.amberio.sequences.draws.draw import DRAWS
-from tracegen.systems.amberio.sequences.features import FEATURES
-from tracegen.systems.amberio.sequences.goals import OPERATOR_ACTIONS
-from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.targets.model import setup_of
-from tracegen.systems.amberio.targets.table import cases_of
+from tracegen.amberio.cluster.reached import Reached
+from tracegen.amberio.search.coverage import features, ranked
+from tracegen.amberio.search.mutants import written_scenarios
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.sequences.draws.draw import DRAWS
+from tracegen.amberio.sequences.features import FEATURES
+from tracegen.amberio.sequences.goals import OPERATOR_ACTIONS
+from tracegen.amberio.targets.case import Case, RunResult
+from tracegen.amberio.targets.model import setup_of
+from tracegen.amberio.targets.table import cases_of
 
 CORPUS: Final = Path(__file__).with_suffix(".toml")
 OUTPUT: Final = SOURCES.parent / "build/corpus"

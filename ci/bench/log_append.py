@@ -24,9 +24,9 @@ from impl.components.logtier.settings import LogEtcdSettings
 from impl.config.schema import KIB, MIB
 from integration.support.cluster import wait_until
 from integration.support.registries import need_servers
+from tracegen.amberio.cluster import etcd
 from tracegen.backends.spawning import free_ports
 from tracegen.core.system import Address
-from tracegen.systems.amberio import etcd
 
 ROUND_S = 2.0
 

@@ -32,7 +32,7 @@ def main() -> None:
     """Print how long it takes to write objects directly to an origin, to write them to a node, and to ship them."""
     (port,) = free_ports(1)
     url, archive = f"http://127.0.0.1:{port}", {"mode": "write_back", "ship_concurrency": CONCURRENCY}
-    moto = [sys.executable, "-m", "tracegen.systems.amberio.origin_bucket.s3_server", "127.0.0.1", str(port), BUCKET]
+    moto = [sys.executable, "-m", "tracegen.amberio.origin_bucket.s3_server", "127.0.0.1", str(port), BUCKET]
     with tempfile.TemporaryDirectory() as home, daemons([[*moto, f"{home}/origin.log"]], [url]):
         peer_s = asyncio.run(_put_all(port))
         with running(TieredNodes(Path(home), 1, endpoint=url, bucket=BUCKET, archive=archive)) as nodes:

@@ -12,10 +12,10 @@ from collections import defaultdict
 from pathlib import Path
 
 from checker.verify import Options, verify
+from tracegen.amberio.cluster.checking import check_run, tlc_cpu_s
+from tracegen.amberio.targets.simulator import simulate
+from tracegen.amberio.targets.table import find_target
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
-from tracegen.systems.amberio.checking import check_run, tlc_cpu_s
-from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.targets.table import find_target
 
 SIMULATION = "simulation"
 

@@ -17,12 +17,12 @@ from typing import Annotated
 
 import typer
 
+from tracegen.amberio.mutants import catalogue
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.search.shrink.shrinking import BUDGET_S, Shrunk, shrink
+from tracegen.amberio.targets.case import Case
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.mutants import catalogue
-from tracegen.search.seeds import run_case
-from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink
-from tracegen.systems.amberio.targets.case import Case
 
 OPERATIONS_MAX = 12
 FAULTS_MAX = 2

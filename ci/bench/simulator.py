@@ -9,12 +9,12 @@ import tempfile
 import time
 from pathlib import Path
 
+from tracegen.amberio.cluster.sim.cluster import SimCluster
+from tracegen.amberio.cluster.sim.simulation import simulation
+from tracegen.amberio.scenarios.scenario import ClusterShape
+from tracegen.amberio.search.seeds import SeedSearch
+from tracegen.amberio.targets.case import Case
 from tracegen.core.run_paths import RunPaths
-from tracegen.search.seeds import SeedSearch
-from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.sim.cluster import SimCluster
-from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.targets.case import Case
 
 IDLE_S = 10.0
 NODES = (1, 3, 7)

@@ -15,12 +15,12 @@ from msgspec.structs import asdict, replace
 from impl.config.cluster import EtcdSettings, RedisSettings
 from integration.support.registries import PASSWORD, USER, etcd_server, lock_etcd, redis_server
 from integration.support.tls import certificate
+from tracegen.amberio.sequences.system import NAME, SequenceSystem
+from tracegen.amberio.targets.case import findings
 from tracegen.backends.spawning import free_ports
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node
 from tracegen.runner.run import record, run
-from tracegen.systems.amberio.sequences.system import NAME, SequenceSystem
-from tracegen.systems.amberio.targets.case import findings
 from tracegen.systems.loading import default_scenario
 
 

@@ -17,15 +17,15 @@ import typer
 
 from checker.progress import Progress
 from ci.reach import processes, statements
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.checking import own_cpu_s
-from tracegen.systems.amberio.sequences.directed import DirectedGenerator, directed_setup
-from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.generator import Generator
-from tracegen.systems.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by, setup_for
-from tracegen.systems.amberio.sequences.run import run_sequence
-from tracegen.systems.amberio.targets.case import Case
-from tracegen.systems.amberio.targets.model import setup_of
+from tracegen.amberio.cluster.checking import own_cpu_s
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.sequences.directed import DirectedGenerator, directed_setup
+from tracegen.amberio.sequences.features import Setup
+from tracegen.amberio.sequences.generator import Generator
+from tracegen.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by, setup_for
+from tracegen.amberio.sequences.run import run_sequence
+from tracegen.amberio.targets.case import Case
+from tracegen.amberio.targets.model import setup_of
 
 OUTPUT: Final = Path("build/reach").absolute()
 SEEDS: Final = {

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from ci.corpus import Measurement, choose, read_corpus, requirements, write_corpus
-from tracegen.systems.amberio.targets.table import TARGETS
+from tracegen.amberio.targets.table import TARGETS
 
 
 def measured(cpu_s: float, files: str, *required: str) -> Measurement:

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tracegen.systems.amberio.model.request import RULES
-from tracegen.systems.amberio.model.steps import Step
-from tracegen.systems.amberio.sequences.directed import DirectedGenerator, directed_setup
-from tracegen.systems.amberio.sequences.draws.draw import DRAWS
-from tracegen.systems.amberio.sequences.features import FEATURES, Setup
-from tracegen.systems.amberio.sequences.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
-from tracegen.systems.amberio.sequences.run import run_sequence
+from tracegen.amberio.model.request import RULES
+from tracegen.amberio.model.steps import Step
+from tracegen.amberio.sequences.directed import DirectedGenerator, directed_setup
+from tracegen.amberio.sequences.draws.draw import DRAWS
+from tracegen.amberio.sequences.features import FEATURES, Setup
+from tracegen.amberio.sequences.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
+from tracegen.amberio.sequences.run import run_sequence
 
 pytestmark = pytest.mark.gate
 

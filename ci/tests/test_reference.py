@@ -13,8 +13,8 @@ import tracegen.cli.main
 from checker.cli.program import ExitCodes
 from checker.trace import manifest
 from ci.reference import GENERATED, ROOT, configuration
-from tracegen.systems.amberio.node_config import NodeSite, node_config
-from tracegen.systems.amberio.scenario import ClusterShape
+from tracegen.amberio.cluster.node_config import NodeSite, node_config
+from tracegen.amberio.scenarios.scenario import ClusterShape
 
 
 @pytest.mark.gate

@@ -13,7 +13,7 @@ from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
-from tracegen.mutants.process import with_changes, write_changes
+from tracegen.amberio.mutants.process import with_changes, write_changes
 
 pytestmark = pytest.mark.gate
 

@@ -20,8 +20,8 @@ from integration.support.logged import Logged
 from integration.support.packages import ROOT, need
 from integration.support.tls import certificate
 from integration.support.watched import watched
+from tracegen.amberio.search.soak import SoakMetrics, SoakResult
 from tracegen.backends.spawning import free_ports
-from tracegen.search.soak import SoakMetrics, SoakResult
 
 pytestmark = pytest.mark.deep
 

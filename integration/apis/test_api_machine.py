@@ -44,7 +44,7 @@ from integration.apis.blob_model import (
     spans,
 )
 from integration.support.cluster import BLOBS, Nodes, Reply, running
-from tracegen.mutants.process import with_changes, write_changes
+from tracegen.amberio.mutants.process import with_changes, write_changes
 
 pytestmark = pytest.mark.gate
 

@@ -27,9 +27,9 @@ from integration.support.cluster import Nodes, children_of, running, wait_until
 from integration.support.load import repeating
 from integration.support.moto_server import Moto
 from integration.support.tls import TlsNodes, certificate
+from tracegen.amberio.targets.case import findings
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.run import run
-from tracegen.systems.amberio.targets.case import findings
 from tracegen.systems.loading import load_scenario
 
 pytestmark = pytest.mark.gate

@@ -15,12 +15,12 @@ from checker.verify import Options, verify
 from integration.block.nodes import BlockNodes
 from integration.support.cluster import running
 from integration.support.packages import need
+from tracegen.amberio.targets.subsystems.volumes import MANIFEST
 from tracegen.backends.disk.power import powered_disk
 from tracegen.backends.proxy import HOST, LoopbackWire, Proxy
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.run import record
-from tracegen.systems.amberio.targets.volumes import MANIFEST
 from tracegen.systems.block.device import BlockPlan, BlockServer, requests_of
 from tracegen.systems.block.iscsi import IscsiDevice
 from tracegen.systems.block.nbd import NbdDevice

@@ -7,7 +7,7 @@ import pytest
 from integration.support.attached import Attached, attached, refusal
 from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
-from tracegen.systems.amberio.origin.records import OriginVersion, versions_in
+from tracegen.amberio.cluster.origin.records import OriginVersion, versions_in
 
 pytestmark = pytest.mark.gate
 

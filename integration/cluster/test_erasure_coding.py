@@ -20,7 +20,7 @@ from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.cluster import Nodes, blob, read_files, running, wait_until
 from integration.support.presets import Preset
-from tracegen.systems.amberio import MANIFEST_NAME
+from tracegen.amberio import MANIFEST_NAME
 
 pytestmark = pytest.mark.gate
 

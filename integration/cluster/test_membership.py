@@ -12,7 +12,7 @@ from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.disks import accepted
 from integration.support.load import under_load
-from tracegen.systems.amberio.upgrades import unpacked
+from tracegen.amberio.cluster.upgrades import unpacked
 
 pytestmark = pytest.mark.gate
 

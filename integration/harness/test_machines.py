@@ -5,7 +5,7 @@ from typing import Final
 import pytest
 
 from impl.protocol.tests.refuting import is_falsified, is_refuted
-from tracegen.mutants.process import call_with
+from tracegen.amberio.mutants.process import call_with
 
 ACCEPTOR: Final = ("impl.protocol.tests.test_acceptor_machine", "AcceptorMachine", 3000, 40)
 PROPOSER: Final = ("impl.protocol.tests.test_proposer_machine", "ProposerMachine", 9000, 50)

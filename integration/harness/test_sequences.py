@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 from integration.support.packages import need
+from tracegen.amberio.mutants.process import call_with
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.sequences.features import Setup
+from tracegen.amberio.sequences.generator import Generator
+from tracegen.amberio.sequences.run import run_sequence, shrink
+from tracegen.amberio.targets.case import Case, findings
 from tracegen.core.run_paths import RunPaths
-from tracegen.mutants.process import call_with
 from tracegen.runner.run import run
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.generator import Generator
-from tracegen.systems.amberio.sequences.run import run_sequence, shrink
-from tracegen.systems.amberio.targets.case import Case, findings
 from tracegen.systems.loading import default_scenario, load
 
 pytestmark = pytest.mark.gate

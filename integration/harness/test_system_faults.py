@@ -14,6 +14,7 @@ import pytest
 
 from checker.history import read_history
 from integration.support.packages import need
+from tracegen.amberio.tests.stub import running
 from tracegen.backends.docker.engine import RunLabel, connect, left_by
 from tracegen.backends.process import ProcessCluster
 from tracegen.backends.tests.engine import need_engine
@@ -22,7 +23,6 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Address, Client, ClientSession, ContainerOptions, Node, System
 from tracegen.faults.registry import FOR_PLUGINS, PRESETS
 from tracegen.runner import schedules
-from tracegen.systems.amberio.tests.stub import running
 from tracegen.systems.loading import TOY, load
 from tracegen.systems.tests.support import run_system
 from tracegen.systems.toy.system import ToySystem

@@ -14,7 +14,7 @@ from integration.traces.healing_traces import LOST, HealingBuilder
 from integration.traces.recombination import write
 from integration.traces.test_pieces import in_pieces
 from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
-from tracegen.systems.amberio.scripting import expect
+from tracegen.amberio.cluster.scripting import expect
 
 pytestmark = pytest.mark.gate
 

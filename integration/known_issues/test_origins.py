@@ -18,12 +18,12 @@ from integration.support.attached import Attached, attached, unattached
 from integration.support.cluster import Nodes, running
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
+from tracegen.amberio.cluster.scripting import expect, tagging, until
+from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
+from tracegen.amberio.targets.incidents.fences import claim_origin, recover
+from tracegen.amberio.targets.incidents.origin import ONE
+from tracegen.amberio.targets.incidents.site import A_WHILE_S, LARGE, IncidentSite
 from tracegen.core.cluster import ExistingObject, RouteFaults
-from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
-from tracegen.systems.amberio.scripting import expect, tagging, until
-from tracegen.systems.amberio.targets.incidents.fences import claim_origin, recover
-from tracegen.systems.amberio.targets.incidents.origin import ONE
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, IncidentSite
 
 pytestmark = pytest.mark.gate
 

@@ -19,11 +19,11 @@ from impl.services.jobs.delivery import Body, Reply
 from integration.simulation.scripted import simulated
 from integration.support.cluster import HEALTH, WAIT_S, Nodes, running
 from integration.support.presets import ADMINISTERED
+from tracegen.amberio.cluster.procedures.operator import Operator
+from tracegen.amberio.cluster.scripting import completion, expect, until
+from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
+from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 from tracegen.core.errors import HarnessError
-from tracegen.systems.amberio.operators.operator import Operator
-from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
-from tracegen.systems.amberio.scripting import completion, expect, until
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 
 pytestmark = pytest.mark.gate
 TWO_DISKS = ClusterShape(1, 1, 1, slots=8, disks_per_node=2)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.systems.amberio.tests.sim import test_site_replays as site
+from tracegen.amberio.tests.sim import test_site_replays as site
 
 
 @pytest.mark.deep

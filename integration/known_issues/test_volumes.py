@@ -15,9 +15,9 @@ from impl.components.volumes.block.tests.test_wire import Client, client_of, log
 from impl.components.volumes.component import RunningVolumes
 from impl.components.volumes.settings import ChapAccount, VolumeSettings
 from integration.simulation.scripted import simulated
-from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.targets.incidents.origin import ONE
-from tracegen.systems.amberio.targets.incidents.site import IncidentSite
+from tracegen.amberio.cluster.scripting import expect
+from tracegen.amberio.targets.incidents.origin import ONE
+from tracegen.amberio.targets.incidents.site import IncidentSite
 
 pytestmark = pytest.mark.gate
 

@@ -25,10 +25,10 @@ from impl.origin.environment import origin_environment
 from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
 from integration.support.presets import KEYS
+from tracegen.amberio.cluster.sim.environment import SimClock
+from tracegen.amberio.cluster.sim.origin import BucketFaults, SimBucket
+from tracegen.amberio.cluster.sim.transport import open_bucket
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.systems.amberio.sim.environment import SimClock
-from tracegen.systems.amberio.sim.origin import BucketFaults, SimBucket
-from tracegen.systems.amberio.sim.transport import open_bucket
 
 Result = TypeVar("Result")
 PART_BYTES = 64

@@ -10,8 +10,8 @@ from impl.origin.bucket.interface import ALWAYS, ObjectLabel
 from impl.origin.client.cursors import Cursors, ListedPage, Scope
 from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import Location, Origin
-from tracegen.systems.amberio.sim.fake_bucket import FakeBucket
-from tracegen.systems.amberio.sim.transport import respond
+from tracegen.amberio.cluster.sim.fake_bucket import FakeBucket
+from tracegen.amberio.cluster.sim.transport import respond
 
 
 class Store:

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from tracegen.amberio.cluster.checking import check_traces
+from tracegen.amberio.scenarios.operations import Listed
+from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
+from tracegen.amberio.targets.simulator import simulate
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.checking import check_traces
-from tracegen.systems.amberio.operations import Listed
-from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
-from tracegen.systems.amberio.simulator import simulate
 
 pytestmark = pytest.mark.gate
 

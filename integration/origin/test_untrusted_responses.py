@@ -29,13 +29,13 @@ from impl.origin.client.transport import HttpRequest, Transport
 from impl.origin.definition import Location, Origin
 from impl.services.recovery.store import SiteStore
 from impl.tests.memory import allocated_by
+from tracegen.amberio.cluster.sim.environment import SimClock
+from tracegen.amberio.cluster.sim.fake_bucket import FakeBucket
+from tracegen.amberio.cluster.sim.transport import respond
 from tracegen.backends.origin_flaws import FLAWS
 from tracegen.backends.origin_responses import DENIALS, GATEWAY_PAGES, MALFORMED_LISTS, MALFORMED_OBJECTS, s3_error
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Response
-from tracegen.systems.amberio.sim.environment import SimClock
-from tracegen.systems.amberio.sim.fake_bucket import FakeBucket
-from tracegen.systems.amberio.sim.transport import respond
 
 T = TypeVar("T")
 ENTRY = "<Contents><Key>k</Key><Size>1</Size><ETag>e</ETag><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"

@@ -10,15 +10,15 @@ import pytest
 from impl.base.errors import NotReady
 from impl.origin.client import cursors
 from impl.origin.index.index import Index
+from tracegen.amberio.cluster.deployment.simulated import SimDeployment
+from tracegen.amberio.cluster.origin.s3 import location
+from tracegen.amberio.cluster.scripting import expect
+from tracegen.amberio.cluster.sim.simulation import simulation
+from tracegen.amberio.scenarios.scenario import KEY_PREFIX, OriginShape
+from tracegen.amberio.targets.incidents.origin import ONE
+from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 from tracegen.core.cluster import ExistingObject
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.deployment.simulated import SimDeployment
-from tracegen.systems.amberio.origin.s3 import location
-from tracegen.systems.amberio.scenario import KEY_PREFIX, OriginShape
-from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.targets.incidents.origin import ONE
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 
 pytestmark = pytest.mark.gate
 

@@ -22,6 +22,15 @@ from checker.trace.behaviours import read_traces
 from checker.verdict import Verdict
 from integration.outage.jobs import Job, Target, aws_sync
 from integration.support.clients import tree
+from tracegen.amberio import CACHE_MANIFEST_NAME
+from tracegen.amberio.cluster.client.sender import ROOT_KEY, send_once
+from tracegen.amberio.cluster.deployment.real import TIMEOUT_S, RealDeployment
+from tracegen.amberio.cluster.origin.s3 import BUCKET, SOMEBODY, location
+from tracegen.amberio.cluster.procedures.operator import Operator
+from tracegen.amberio.cluster.scripting import BrokenPromise, expect, texts, until
+from tracegen.amberio.load.shared_origin.trace import HarnessTrace
+from tracegen.amberio.scenarios.scenario import AmberioScenario, SharedOriginShape
+from tracegen.amberio.system import Amberio
 from tracegen.core.cluster import ExistingObject, Outage, Response
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import Capability
@@ -30,15 +39,6 @@ from tracegen.core.scenario import Scenario
 from tracegen.core.workload import LoadPhase, RunContext, Suite, Workload
 from tracegen.runner.checking import verify
 from tracegen.runner.run import run
-from tracegen.systems.amberio import CACHE_MANIFEST_NAME
-from tracegen.systems.amberio.client.sender import ROOT_KEY, send_once
-from tracegen.systems.amberio.deployment.real import TIMEOUT_S, RealDeployment
-from tracegen.systems.amberio.operators.operator import Operator
-from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY, location
-from tracegen.systems.amberio.scenario import AmberioScenario, SharedOriginShape
-from tracegen.systems.amberio.scripting import BrokenPromise, expect, texts, until
-from tracegen.systems.amberio.shared_origin.trace import HarnessTrace
-from tracegen.systems.amberio.system import Amberio
 
 FRESH, EXPIRED, WRITE_BACK = "fresh", "expired", "write-back"
 SHORT_TTL_S: Final = 1.0

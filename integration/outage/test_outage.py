@@ -9,10 +9,10 @@ import pytest
 from checker.verdict import TRACE, read_verdict
 from integration.outage.jobs import five_jobs
 from integration.outage.scenario import run_outage
+from tracegen.amberio import CACHE_MANIFEST_NAME
+from tracegen.amberio.cluster.checking import check_log
 from tracegen.backends.tests.engine import need_engine
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio import CACHE_MANIFEST_NAME
-from tracegen.systems.amberio.checking import check_log
 
 pytestmark = pytest.mark.containers
 

@@ -7,11 +7,11 @@ from typing import TypeVar
 
 import pytest
 
+from tracegen.amberio.cluster.deployment.simulated import SimDeployment
+from tracegen.amberio.cluster.sim.simulation import simulation
+from tracegen.amberio.scenarios.scenario import NO_ORIGIN, ClusterShape, OriginShape
+from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.deployment.simulated import SimDeployment
-from tracegen.systems.amberio.scenario import NO_ORIGIN, ClusterShape, OriginShape
-from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 
 T = TypeVar("T")
 

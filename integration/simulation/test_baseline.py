@@ -8,12 +8,12 @@ from typing import Final
 
 import pytest
 
-from tracegen.mutants import catalogue
-from tracegen.search.coverage import describe, never_reached
-from tracegen.search.seeds import SeedSearch, run_case
-from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.targets.case import Case
-from tracegen.systems.amberio.targets.table import cases_of
+from tracegen.amberio.mutants import catalogue
+from tracegen.amberio.scenarios import scenario as scenarios
+from tracegen.amberio.search.coverage import describe, never_reached
+from tracegen.amberio.search.seeds import SeedSearch, run_case
+from tracegen.amberio.targets.case import Case
+from tracegen.amberio.targets.table import cases_of
 
 pytestmark = pytest.mark.deep
 

@@ -6,10 +6,10 @@ from typing import Final
 
 import pytest
 
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.targets.case import Case
+from tracegen.amberio.scenarios import scenario as scenarios
+from tracegen.amberio.scenarios.scenario import AmberioScenario
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.targets.case import Case
 
 IN_GATE: Final = ("import-beside-writes",)
 

@@ -8,10 +8,10 @@ import pytest
 
 from impl.node.maintenance import stripe_converter
 from integration.simulation.scripted import simulated
-from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.scripting import until
-from tracegen.systems.amberio.sim.settings import body_settings
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
+from tracegen.amberio.cluster.scripting import until
+from tracegen.amberio.cluster.sim.settings import body_settings
+from tracegen.amberio.scenarios.scenario import ClusterShape
+from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 
 pytestmark = pytest.mark.gate
 

@@ -6,8 +6,8 @@ from functools import cache, partial
 import pytest
 
 from ci.corpus import met_by, read_corpus, requirements
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.targets.case import Case, RunResult
 
 pytestmark = pytest.mark.gate
 

@@ -5,10 +5,10 @@ from typing import Final
 
 import pytest
 
-from tracegen.mutants import catalogue
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.targets.case import Case
-from tracegen.systems.amberio.targets.incidents.run import INCIDENTS
+from tracegen.amberio.mutants import catalogue
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.targets.case import Case
+from tracegen.amberio.targets.incidents.run import INCIDENTS
 
 QUICK: Final = ("node-with-a-failed-disk-is-replaced",)
 

@@ -16,7 +16,7 @@ import typer
 from checker.tests.conftest import LockRun
 from integration.stability import links, names, sites
 from integration.support.packages import ROOT
-from tracegen.systems.amberio.upgrades import running_from, unpacked
+from tracegen.amberio.cluster.upgrades import running_from, unpacked
 from tracegen.systems.loading import TOY
 
 FIXTURES: Final = Path(__file__).with_name("fixtures")

@@ -15,8 +15,8 @@ from typing import Final
 from integration.support.cluster import Nodes, Reply, running, wait_until
 from integration.support.lost_site import RECOVERABLE
 from integration.support.presets import DIRECTORY_ARCHIVE
-from tracegen.systems.amberio.scripting import completion, versioning
-from tracegen.systems.amberio.upgrades import running_from
+from tracegen.amberio.cluster.scripting import completion, versioning
+from tracegen.amberio.cluster.upgrades import running_from
 
 SMALL: Final = RECOVERABLE.plus(
     initial_cluster={"replication": {"total_slots": 4}}, s3={"part_bytes_min": 1}, advanced={"head_versions_max": 2}

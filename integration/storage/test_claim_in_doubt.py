@@ -7,14 +7,14 @@ import pytest
 
 from impl.base.errors import InternalError
 from impl.storage.engine import Batch
+from tracegen.amberio.cluster.checking import check_run
+from tracegen.amberio.cluster.scripting import expect
+from tracegen.amberio.scenarios.scenario import ClusterShape
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.targets.case import Case
+from tracegen.amberio.targets.incidents import run
+from tracegen.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 from tracegen.core.run_paths import RunPaths
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.checking import check_run
-from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.targets.case import Case
-from tracegen.systems.amberio.targets.incidents import run
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 
 
 async def fail_the_sync_of_a_claim(site: IncidentSite, monkeypatch: pytest.MonkeyPatch) -> str:

@@ -27,7 +27,7 @@ from integration.support.logged import Logged, contents
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED, DIRECTORY_ARCHIVE
 from integration.support.tiered import tiered
-from tracegen.systems.amberio import MANIFEST_NAME
+from tracegen.amberio import MANIFEST_NAME
 
 pytestmark = pytest.mark.gate
 

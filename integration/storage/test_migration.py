@@ -14,7 +14,7 @@ from impl.storage.sqlite import database, migrate
 from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_rows
 from impl.storage.tests.rig import view_of
 from integration.support.cluster import Nodes, running
-from tracegen.backends.sim.vfs import SimDisk
+from tracegen.amberio.cluster.sim.vfs import SimDisk
 
 pytestmark = pytest.mark.gate
 

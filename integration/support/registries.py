@@ -17,9 +17,9 @@ from typing import Any
 
 from impl.config.cluster import EtcdSettings, RedisSettings
 from integration.support.packages import need
+from tracegen.amberio.cluster.etcd import member_command
 from tracegen.backends.spawning import free_ports
 from tracegen.core.system import Address
-from tracegen.systems.amberio.etcd import member_command
 
 START_S = 60.0
 STOP_S = 20.0

@@ -20,9 +20,9 @@ from checker.trace.load import COMMON_FIELDS, load
 from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
 from impl.base.model import slot_of
+from tracegen.amberio.scenarios import scenario as scenarios
+from tracegen.amberio.targets.simulator import simulate
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.simulator import simulate
 
 ROOT: Final = Path(__file__).parents[2]
 SCENARIO: Final = str(Path(__file__).parent / "corpus.toml")

@@ -33,7 +33,7 @@ from checker.trace.order import linear_extension
 from checker.trace.pack import Packer
 from checker.verify import Options, verify
 from integration.traces.recombination import MANIFEST, run_of_simulator
-from tracegen.systems.amberio.tests.corruption import ComposedRun, Line, event_id
+from tracegen.amberio.tests.corruption import ComposedRun, Line, event_id
 
 IS_WHICH: Final = frozenset(("node", "incarnation", "seq", "event", "rank"))
 """The fields that identify an event: changing one amounts to dropping, doubling or moving the event."""

@@ -22,10 +22,10 @@ from integration.traces.forgeries import CLUSTER
 from integration.traces.healing_traces import healing_traces
 from integration.traces.recombination import write
 from integration.traces.tiering_traces import tiering_traces
+from tracegen.amberio.targets.case import Case
+from tracegen.amberio.targets.subsystems.crash.log_recovery import trace_recoveries
+from tracegen.amberio.targets.table import TARGETS
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.targets.case import Case
-from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
-from tracegen.systems.amberio.targets.table import TARGETS
 
 Run = Callable[[Path], Path]
 """A function that writes a run or a log into an empty folder, and returns the path to audit."""

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.targets.case import Case
+from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.targets.case import Case
 
 pytestmark = pytest.mark.deep
 

@@ -18,8 +18,8 @@ from impl.tests import schema
 from integration.traces.recombination import MANIFEST, write
 from integration.traces.tiering_forgeries import tiering_forgeries
 from integration.traces.tiering_traces import tiering_traces
-from tracegen.search.coverage import OF_THE_ORIGIN, WITH_AN_ORIGIN, describe
-from tracegen.systems.amberio.checking import check_traces
+from tracegen.amberio.cluster.checking import check_traces
+from tracegen.amberio.search.coverage import OF_THE_ORIGIN, WITH_AN_ORIGIN, describe
 
 pytestmark = pytest.mark.gate
 

@@ -15,10 +15,10 @@ from checker.tests.support import refusals_of
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 from integration.traces.recombination import OF_A_LOST_DISK
+from tracegen.amberio.cluster.checking import check_run
+from tracegen.amberio.scenarios import scenario as scenarios
+from tracegen.amberio.targets.simulator import simulate
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.checking import check_run
-from tracegen.systems.amberio.simulator import simulate
 
 pytestmark = pytest.mark.gate
 

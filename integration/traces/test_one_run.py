@@ -20,7 +20,7 @@ from checker.trace.load import load
 from checker.verdict import Anomaly
 from checker.verify import Options, verify
 from integration.traces.recombination import MANIFEST, run_of_simulator
-from tracegen.systems.amberio.audits import ReplicaHeads
+from tracegen.amberio.cluster.audits import ReplicaHeads
 
 pytestmark = pytest.mark.gate
 

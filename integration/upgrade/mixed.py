@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from integration.support.cluster import Nodes
-from tracegen.systems.amberio.upgrades import running_from, unpacked
+from tracegen.amberio.cluster.upgrades import running_from, unpacked
 
 
 @dataclass

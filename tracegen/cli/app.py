@@ -12,13 +12,13 @@ from checker.cli.options import Strict, Verbose
 from checker.errors import CannotCheck
 from checker.progress import Notify, Progress
 from checker.verdict import Verdict
+from tracegen.amberio.single_node import SingleNode
 from tracegen.cli.options import CORES, AsJson, Runs, parse_faults, parse_options
 from tracegen.cli.run import exit_with
 from tracegen.cli.s3 import parse_target
 from tracegen.core.calling import run_interruptibly
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import new_run
-from tracegen.systems.amberio.single_node import SingleNode
 from tracegen.systems.application.clients import open_application
 from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.run import run_application

@@ -76,13 +76,13 @@ GROUPS: Final[Groups] = {
     "Run a scenario": {
         "demo": "tracegen.cli.run:demo_command",
         "run": "tracegen.cli.run:run_command",
-        "scenarios": "tracegen.cli.scenarios:scenarios_command",
+        "scenarios": "tracegen.amberio.cli.scenarios:scenarios_command",
     },
     "Search for bugs": {
-        "sim": "tracegen.cli.sim:sim_command",
+        "sim": "tracegen.amberio.cli.sim:sim_command",
         "search": "tracegen.cli.search:search_command",
         "soak": "tracegen.cli.soak:soak_command",
-        "mutants": "tracegen.cli.mutants:mutants_command",
+        "mutants": "tracegen.amberio.cli.mutants:mutants_command",
     },
     "After a run": {
         "replay": "tracegen.cli.soak:replay_command",

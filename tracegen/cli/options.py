@@ -7,9 +7,9 @@ from typing import Annotated, Final
 
 import typer
 
+from tracegen.amberio.mutants.catalogue import changes_of
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import OVERLAP_MAX
-from tracegen.mutants.catalogue import changes_of
 
 RUNS: Final = Path("runs")
 CORES: Final = os.cpu_count() or 1

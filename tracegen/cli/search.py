@@ -13,13 +13,13 @@ from rich.table import Table
 from checker.progress import Progress
 from checker.terminal import Terminal, echo_json
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.amberio.mutants import catalogue
+from tracegen.amberio.search.budget import TargetTotals
+from tracegen.amberio.search.exploration import Exploration, Limits
+from tracegen.amberio.search.tally import failure_lines
+from tracegen.amberio.targets.table import TARGETS, find_target
 from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs
 from tracegen.core.errors import HarnessError
-from tracegen.mutants import catalogue
-from tracegen.search.budget import TargetTotals
-from tracegen.search.exploration import Exploration, Limits
-from tracegen.search.tally import failure_lines
-from tracegen.systems.amberio.targets.table import TARGETS, find_target
 
 FRESH_SEEDS: Final = range(10_000_000, 900_000_000)
 """The range from which a search draws its first seed.

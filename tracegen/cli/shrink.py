@@ -13,6 +13,10 @@ from checker.report import as_text
 from checker.report.summary import summary_line
 from checker.terminal import echo
 from checker.verdict import ACCEPTED, RUN
+from tracegen.amberio.search.shrink.recorded import require_trusted
+from tracegen.amberio.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
+from tracegen.amberio.system import execute_on
+from tracegen.amberio.targets.case import findings
 from tracegen.cli.options import Options, SystemName, Trusted, parse_options
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
@@ -21,10 +25,6 @@ from tracegen.runner.checking import verify
 from tracegen.runner.report import read_report
 from tracegen.search.replay import system_of
 from tracegen.search.shrink import rerunning
-from tracegen.search.shrink.recorded import require_trusted
-from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
-from tracegen.systems.amberio.system import execute_on
-from tracegen.systems.amberio.targets.case import findings
 from tracegen.systems.loading import DEFAULT
 
 AGAIN: Final = "shrunk"

@@ -14,6 +14,8 @@ import typer
 from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.amberio.search.shrink.recorded import require_trusted
+from tracegen.amberio.search.soak import PLUGIN_OVERLAP, SoakMetrics, SoakResult, soak
 from tracegen.cli.options import (
     OVERLAP_HELP,
     RUNS,
@@ -31,8 +33,6 @@ from tracegen.cli.options import (
 from tracegen.core.scenario import OVERLAP_MAX
 from tracegen.runner.backends import check_backend
 from tracegen.search.replay import check_again, run_again, runs_below, system_of
-from tracegen.search.shrink.recorded import require_trusted
-from tracegen.search.soak import PLUGIN_OVERLAP, SoakMetrics, SoakResult, soak
 from tracegen.systems.loading import DEFAULT, load
 
 

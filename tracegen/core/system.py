@@ -371,6 +371,11 @@ class System:
         """The names of the initial nodes: the keys of `running_at` if that is set, and otherwise `nodes`."""
         return tuple(self.running_at or self.nodes)
 
+    @property
+    def scenarios(self) -> Path:
+        """The directory, which need not exist, below which the plug-in's saved scenarios are found by name."""
+        return self.folder / "scenarios"
+
     def prepare(self, node: Node) -> None:
         """Prepare a node for a start, for example by writing its configuration. By default, do nothing.
 

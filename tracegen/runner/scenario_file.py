@@ -6,19 +6,17 @@ from dataclasses import asdict, is_dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
-from checker.resources import package_directory
 from tracegen.core.errors import ScenarioError, redacted
 from tracegen.core.reading import TableReader
 from tracegen.core.scenario import DURATION_S_MAX, OVERLAP_MAX, Rotation, Scenario
 from tracegen.faults.registry import PRESETS, fault_table, read_fault, read_glob
 
-SCENARIOS: Final = package_directory("tracegen") / "scenarios"
 ROTATION_MAX: Final = 100
 S = TypeVar("S", bound=Scenario)
 
 
-def scenario_path(name_or_path: str) -> Path:
-    """Return the file of a scenario, given either a path that ends in ".toml" or a built-in scenario's name.
+def scenario_path(name_or_path: str, folder: Path) -> Path:
+    """Return the file of a scenario, given either a path that ends in ".toml" or the name of one below `folder`.
 
     Raises:
         ScenarioError: There is no such file or scenario.
@@ -28,9 +26,10 @@ def scenario_path(name_or_path: str) -> Path:
         if not path.is_file():
             raise ScenarioError(f"{path}: no such file")
         return path
-    files = {file.stem: file for file in SCENARIOS.glob("*/*.toml")}
+    files = {file.stem: file for file in folder.rglob("*.toml")}
     if name_or_path not in files:
-        raise ScenarioError(f"no scenario is called {name_or_path!r}; there are: {', '.join(sorted(files))}")
+        known = ", ".join(sorted(files)) or f"none in {folder}"
+        raise ScenarioError(f"no scenario is called {name_or_path!r}; there are: {known}")
     return files[name_or_path]
 
 

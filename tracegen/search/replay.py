@@ -11,6 +11,7 @@ import msgspec
 from checker.progress import Notify
 from checker.run_file import RunFile
 from checker.verdict import Verdict
+from tracegen.amberio.system import Amberio
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
@@ -18,7 +19,6 @@ from tracegen.core.system import System
 from tracegen.runner.checking import check, verify
 from tracegen.runner.report import read_report
 from tracegen.runner.run import run, suite_of
-from tracegen.systems.amberio.system import Amberio
 from tracegen.systems.loading import DEFAULT, load, scenario_for, system_named_in
 
 

@@ -63,12 +63,14 @@ def load_scenario(
 ) -> tuple[System, Scenario]:
     """Load a scenario by name or path together with the plug-in that it names, and return both.
 
+    A name is looked up in the folder `System.scenarios` of `system`, or else of the default plug-in.
     `system` and `options` override the plug-in and the options in the scenario's file.
 
     Raises:
         HarnessError: The scenario or the plug-in is missing or invalid.
     """
-    path = scenario_path(name_or_path)
+    is_named = Path(name_or_path).suffix != ".toml"
+    path = scenario_path(name_or_path, load(system or DEFAULT, options).scenarios if is_named else Path())
     named, defaults = system_named_in(path)
     beside = path.parent / named
     loaded = load(

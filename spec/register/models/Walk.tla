@@ -1,7 +1,7 @@
 -------------------------------- MODULE Walk --------------------------------
 (***************************************************************************)
 (* What the random walks of the services' specs share. The server's code   *)
-(* is driven through them (tracegen/systems/amberio/targets/behaviours).   *)
+(* is driven through them (tracegen/amberio/targets/behaviours).   *)
 (*                                                                         *)
 (* Each step of a walk is an action of its spec, or leaves the spec's      *)
 (* variables unchanged. The latter test the guards: the code tries what    *)

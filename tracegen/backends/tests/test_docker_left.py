@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
+from tracegen.amberio.system import execute_on
 from tracegen.backends.docker.engine import RunLabel, connect, left_by
 from tracegen.backends.tests.engine import need_engine
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
-from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
-from tracegen.systems.amberio.system import execute_on
 
 pytestmark = [pytest.mark.containers, pytest.mark.deep]
 

@@ -7,9 +7,9 @@ from pkgutil import resolve_name
 import pytest
 from typer.testing import CliRunner
 
+from tracegen.amberio.mutants import catalogue
+from tracegen.amberio.scenarios.scenario import names
 from tracegen.cli.main import GROUPS, app
-from tracegen.mutants import catalogue
-from tracegen.systems.amberio.scenario import names
 
 
 def invoke(*arguments: str) -> tuple[int, str]:

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from tracegen.amberio.scenarios import scenario as scenarios
+from tracegen.amberio.scenarios.scenario import AmberioScenario
+from tracegen.amberio.search.mutants import on_real_nodes
 from tracegen.core.errors import ScenarioError
 from tracegen.faults.registry import FOR_PLUGINS, NEMESES, OF_RELEASES
-from tracegen.search.mutants import on_real_nodes
-from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.scenario import AmberioScenario
 
 BEGIN = 'name = "x"\ndescription = "something"\nduration_s = 8.0\n'
 

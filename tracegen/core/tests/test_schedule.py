@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.overlap import may_overlap
 from tracegen.faults.registry import NEMESES, OF_LINKS
 from tracegen.faults.schedule import PlannedFault, draw_spec, plan, targets
-from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
 
 SEEDS = st.integers(0, 2**32)
 TARGETS = ("random", "next", "minority", "n2")

@@ -9,6 +9,7 @@ from typing import cast
 import pytest
 
 from checker.history import Fault
+from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.backends.proxy import LoopbackWire
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Cluster, NodeState, ProbeResult
@@ -17,7 +18,6 @@ from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.inject import inject
 from tracegen.faults.schedule import plan
 from tracegen.faults.timetable import WAIT_S_MAX, ElasticTimetable
-from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
 
 RESTART_S, CONNECT_S = 10.0, 2.0
 KILL = FaultSpec("kill", at_s=1.0, for_s=1.0, target="n1")

@@ -8,11 +8,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tracegen.core.nemesis import FaultSpec
-from tracegen.runner.scenario_file import to_toml
-from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS, WITH_BODY, WRITES, Listed
-from tracegen.systems.amberio.scenario import (
+from tracegen.amberio.scenarios import scenario as scenarios
+from tracegen.amberio.scenarios.operations import (
+    COPIES,
+    KINDS_OF,
+    LISTS,
+    OF_VERSIONS,
+    REPLAYS,
+    WITH_BODY,
+    WRITES,
+    Listed,
+)
+from tracegen.amberio.scenarios.scenario import (
     MODES,
     NO_ORIGIN,
     VERSIONING,
@@ -23,6 +30,8 @@ from tracegen.systems.amberio.scenario import (
     OriginShape,
     SizeRange,
 )
+from tracegen.core.nemesis import FaultSpec
+from tracegen.runner.scenario_file import to_toml
 
 pytestmark = pytest.mark.gate
 

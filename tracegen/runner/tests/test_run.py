@@ -12,15 +12,15 @@ import pytest
 
 from checker.history import Fault, read_history
 from checker.tests.support import read_fields
+from tracegen.amberio.load.workload import final
+from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape
+from tracegen.amberio.tests.stub import stub_system
 from tracegen.backends.process import ProcessCluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.runner.report import RunEvidence, RunReport, reasons_against
 from tracegen.runner.run import execute, suite_of
-from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
-from tracegen.systems.amberio.tests.stub import stub_system
-from tracegen.systems.amberio.workload import final
 
 pytestmark = pytest.mark.gate
 

@@ -1,1 +1,1 @@
-"""Shrinks a failing run to fewer operations, faults, nodes and keys, until a person can follow it."""
+"""Shrinks a failing run of any system to fewer and shorter faults."""

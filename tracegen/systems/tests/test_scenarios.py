@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from checker.history import read_history
+from tracegen.amberio.search import soak
 from tracegen.runner.scenario_file import to_toml
-from tracegen.search import soak
 from tracegen.systems.loading import TOY, load, load_scenario
 from tracegen.systems.tests.test_systems import tracegen
 

@@ -1,0 +1,1 @@
+"""The commands of `tracegen` that exist only for Amberio."""

@@ -1,0 +1,1 @@
+"""The system under test: simulated and real deployments, the operator's procedures, the client and the origin."""

@@ -1,0 +1,92 @@
+"""The simulated S3 service to which buckets are attached: a fault-free Amberio node that checks signatures."""
+
+import asyncio
+import contextvars
+import random
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+from urllib.parse import urlsplit
+
+from impl.access.credentials import Credential, Credentials, Identity
+from impl.origin.client.transport import HttpRequest, HttpResponse
+from tracegen.amberio.cluster.client.sender import send_once
+from tracegen.amberio.cluster.sim.cluster import SimCluster
+from tracegen.amberio.cluster.sim.origin import SimBucket
+from tracegen.amberio.cluster.sim.transport import DEFAULT_ENDPOINT, SimTransport
+from tracegen.amberio.model.rules.origins import ORIGIN_KEY
+from tracegen.amberio.model.state import LOCATIONS
+from tracegen.amberio.model.steps import ROOT
+from tracegen.core.cluster import Response
+
+NODE: Final = "n1"
+SECTIONS: Final = {"s3": {"domains": ["s3.us-east-1.amazonaws.com"]}}
+TIMEOUT_S: Final = 20.0
+_SECRETS: Final = {ORIGIN_KEY["access_key_id"]: ORIGIN_KEY["secret_access_key"], "simulated": "simulated"}
+"""The secrets that the origin accepts, by key id. Nodes find the key "simulated" in their environment."""
+_PLAIN_KEY: Final = {"x-access-key": ORIGIN_KEY["access_key_id"], "x-secret-key": ORIGIN_KEY["secret_access_key"]}
+
+
+class SimCloud:
+    """A simulated S3 service that acts as the origin of another cluster's buckets.
+
+    Args:
+        cluster: A separate cluster of one node, configured with `SECTIONS`. The first request starts it.
+        has_versions: Whether the service's buckets have versioning and object lock.
+    """
+
+    def __init__(self, cluster: SimCluster, has_versions: bool) -> None:
+        self.cluster = cluster
+        self._of_buckets = {"x-amz-bucket-object-lock-enabled": "true"} if has_versions else {}
+        self._started: asyncio.Future[None] | None = None
+        keys = (Credential(Identity(key, ROOT, True), secret) for key, secret in _SECRETS.items())
+        cluster.sim_node(NODE).access_keys = Credentials(keys)
+
+    def connect(self, edge: SimCluster, rng: random.Random) -> None:
+        """Route the origin requests of the cluster `edge` to this service.
+
+        Injected faults affect these routes only if `edge.has_origin_faults` is true.
+        """
+        routes = edge.sim_bucket if edge.has_origin_faults else SimBucket(edge.loop, rng, edge.nodes)
+        routes.responses = edge.sim_bucket.responses
+        for node in edge.nodes:
+            transport = edge.transports[node] = _Routes(routes, node, rng, SimTransport(edge.sim_bucket, node, rng))
+            transport.serve = partial(self._serve, edge)
+            edge.sim_node(node).open_transport = transport.open
+
+    async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
+        """Send a request with the origin's key directly to this service, as a client outside the cluster would."""
+        await self._until_started()
+        return await self._send(method, target, {**headers, **_PLAIN_KEY}, body)
+
+    async def _serve(self, edge: SimCluster, request: HttpRequest, body: bytes) -> Response:
+        await self._until_started()
+        response = await self._send(request.method, "/" + request.url.split("/", 3)[3], request.headers, body)
+        if response.status == 200:
+            edge.passed_on.add(body)
+        return response
+
+    async def _until_started(self) -> None:
+        self._started = self._started or asyncio.create_task(self._start(), context=contextvars.Context())
+        await asyncio.shield(self._started)
+
+    async def _start(self) -> None:
+        await self.cluster.start()
+        for url in LOCATIONS:
+            await self._send("PUT", f"/{urlsplit(url).netloc}", _PLAIN_KEY | self._of_buckets, b"")
+
+    async def _send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
+        response = await send_once(self.cluster, NODE, method, target, body, headers, TIMEOUT_S)
+        assert response is not None, "the origin has no faults"
+        return response
+
+
+class _Routes(SimTransport):
+    """A node's transport to the `SimCloud`. Requests for the default origin go through `default` instead."""
+
+    def __init__(self, routes: SimBucket, node: str, rng: random.Random, default: SimTransport) -> None:
+        super().__init__(routes, node, rng)
+        self._default = default
+
+    async def send(self, request: HttpRequest) -> HttpResponse:
+        return await (self._default.send if request.url.startswith(DEFAULT_ENDPOINT) else super().send)(request)

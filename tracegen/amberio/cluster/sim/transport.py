@@ -1,0 +1,345 @@
+"""The HTTP API of the simulated S3 (`origin.py`), and the `Transport` by which a node reaches it.
+
+Every endpoint and every bucket name leads to the same bucket. The API checks no signatures, and has no versioning or
+Object Lock. Only PutObjectTagging gives an object tags.
+"""
+
+import asyncio
+import base64
+import contextvars
+import hashlib
+import json
+import random
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from email.utils import formatdate
+from itertools import chain
+from typing import Final, cast
+from urllib.parse import parse_qsl, quote, unquote, urlsplit
+from xml.sax.saxutils import escape
+
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError
+from impl.origin.bucket.interface import DIGEST_NAME, HEADERS, ObjectLabel, OriginCondition
+from impl.origin.bucket.remote import RemoteBucket
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.client.requests import parse
+from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
+from impl.origin.connector import Connector
+from impl.origin.definition import AccessKey, Location, Origin
+from impl.origin.environment import origin_environment
+from tracegen.amberio.cluster.scripting import xml
+from tracegen.amberio.cluster.sim.environment import SimRandom
+from tracegen.amberio.cluster.sim.fake_bucket import BucketFailure, FakeBucket
+from tracegen.amberio.cluster.sim.origin import BYTES_PER_S, LATENCY_S, BucketRequest, SimBucket
+from tracegen.backends.origin_flaws import FLAWS, ListStyle, StoreRequest
+from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding
+from tracegen.core.cluster import OriginRoute, Response
+
+_ON_OBJECTS: Final = {
+    "GET": "get_object",
+    "HEAD": "head_object",
+    "PUT": "put_object",
+    "DELETE": "delete_object",
+    "POST": "create_upload",
+}
+_ON_UPLOADS: Final = {"GET": "list_parts", "PUT": "upload_part", "DELETE": "abort_upload", "POST": "complete_upload"}
+_ON_BUCKETS: Final = {"GET": "list_objects", "HEAD": "head_bucket", "POST": "delete_object"}
+DEFAULT_ENDPOINT: Final = "https://simulated"
+"""The endpoint of the default origin."""
+_META: Final = "x-amz-meta-"
+
+
+class SimTransport:
+    """The `Transport` that carries one node's HTTP requests to the simulated origin, subject to its route's faults.
+
+    Attributes:
+        serve: An optional handler that answers each arriving request, given with its body, in place of the simulated
+            bucket.
+        open_responses: The responses that the node has not closed yet.
+    """
+
+    def __init__(self, bucket: SimBucket, node: str, rng: random.Random) -> None:
+        self.serve: Callable[[HttpRequest, bytes], Awaitable[Response]] | None = None
+        self.open_responses: set[HttpResponse] = set()
+        self._bucket = bucket
+        self._node = node
+        self._rng = rng
+
+    async def open(self) -> "SimTransport":
+        """Forget the previous incarnation's open responses, and return this transport (a node's `open_transport`)."""
+        self.open_responses.clear()
+        return self
+
+    async def send(self, request: HttpRequest) -> HttpResponse:
+        route = self._bucket.route(self._node) if self._bucket.has_route(self._node) else OriginRoute()
+        if route.faults.outage == "refuses":
+            route.done["outage"] += 1
+            await asyncio.sleep(LATENCY_S[0])
+            raise TransportError("the connection is refused", was_sent=False)
+
+        def arrive() -> object:
+            is_put = request.method == "PUT" and "?" not in request.url and "x-amz-copy-source" not in request.headers
+            if (drawn := draw_response(route, self._rng, request.method, key, body if is_put else None)) is not None:
+                return drawn
+            if action := request.headers.get("x-amz-target"):
+                queue = self._bucket.queues[json.loads(body)["QueueUrl"]]
+                return contextvars.Context().run(asyncio.ensure_future, queue.respond(action, body))
+            if self.serve is None:
+                response = respond(self._bucket.fake_bucket, request, body, route.flaw)
+                self._bucket.responses.record(self._node, key, request.headers, response)
+                return response
+            return contextvars.Context().run(asyncio.ensure_future, self.serve(request, body))
+
+        try:
+            body = request.body if isinstance(request.body, bytes) else b"".join([each async for each in request.body])
+            key = _key_in(request.url)
+            operation = (_ON_UPLOADS if "uploadId=" in request.url else _ON_OBJECTS if key else _ON_BUCKETS)[
+                request.method
+            ]
+            sent = BucketRequest(operation, arrive, "" if operation == "abort_upload" else key, len(body))
+            async with asyncio.timeout(request.response_timeout_s):
+                reply = await self._bucket.send(self._node, sent)
+        except (AmberioError, TimeoutError) as error:
+            raise TransportError(repr(error), was_sent=True) from None
+        if reply == BucketFailure():
+            raise TransportError("the connection broke", was_sent=True)
+        if isinstance(reply, asyncio.Future):
+            reply = cast(Response, await asyncio.shield(reply))
+            self._bucket.responses.record(self._node, key, request.headers, reply)
+        whole = _refusal(reply) if isinstance(reply, BucketFailure) else cast(Response, reply)
+        content = b"" if request.method == "HEAD" else whole.body
+        if content and isinstance(whole, EndlessResponse):
+            return _Arriving(whole, chain([content], padding(route), [None]), self.open_responses)
+        middle = self._rng.randint(0, len(content))
+        pieces = [content[:middle], None if content and self._rng.random() < route.faults.cut else content[middle:]]
+        return _Arriving(whole, [piece for piece in pieces if piece != b""], self.open_responses)
+
+    async def default_key(self) -> AccessKey:
+        return AccessKey("simulated", "simulated")
+
+    async def close(self) -> None:
+        return None
+
+
+def open_bucket(
+    bucket: SimBucket, name: str, clock: Clock, rng: random.Random, limits: OriginLimits | None = None
+) -> RemoteBucket:
+    """Return the server's real S3 client, connected to the simulated bucket, for use outside a `SimNode`.
+
+    Args:
+        name: The client's name at the bucket, which selects its route if it has one.
+    """
+    transport = SimTransport(bucket, name, rng)
+    environment = replace(origin_environment(), open_transport=transport.open, limits=limits or OriginLimits())
+    return Connector(environment, clock, SimRandom(rng)).open(Origin("", Location("simulated"), "anonymous"), None)
+
+
+class _Arriving:
+    """An `HttpResponse` whose body arrives in the given pieces. A piece that is None breaks the connection."""
+
+    def __init__(self, whole: Response, pieces: Iterable[bytes | None], open_responses: set[HttpResponse]) -> None:
+        self.status = whole.status
+        self.headers = {name.decode(): value.decode("latin-1") for name, value in whole.headers.items()}
+        self._pieces = iter(pieces)
+        self._open = open_responses
+        open_responses.add(self)
+
+    async def read(self) -> bytes:
+        if (piece := next(self._pieces, b"")) is None:
+            raise TransportError("the connection broke", was_sent=True)
+        await asyncio.sleep(len(piece) / BYTES_PER_S)
+        return piece
+
+    def close(self) -> None:
+        self._open.discard(self)
+
+
+class DirectConnection:
+    """A client's `Connection` to the bucket, without latency or faults."""
+
+    def __init__(self, bucket: FakeBucket) -> None:
+        self._bucket = bucket
+
+    async def request(
+        self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
+    ) -> Response:
+        return respond(self._bucket, HttpRequest(method, target, dict(headers), b""), body or b"")
+
+    def close(self) -> None:
+        return None
+
+
+def respond(bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: str = "none") -> Response:
+    """Execute an S3 request on a bucket at once, and return the HTTP response, which may be an error.
+
+    Args:
+        flaw: The name of a deviation from S3 (in `FLAWS`) to imitate, or "none".
+    """
+    url = urlsplit(request.url)
+    endpoint = f"{url.scheme}://{url.netloc}" if url.netloc else ""
+    received = StoreRequest(request.method, request.url.removeprefix(endpoint), request.headers, body)
+    for method, target, headers, content in FLAWS[flaw].attempts(received):
+        try:
+            response = _Request(
+                bucket, HttpRequest(method, endpoint + target, headers, b""), content, FLAWS[flaw].lists
+            ).execute()
+        except BucketFailure as failure:
+            response = _refusal(failure)
+        if response.status != 404:
+            break
+    return response
+
+
+class _Request:
+    def __init__(self, bucket: FakeBucket, request: HttpRequest, body: bytes, lists: ListStyle) -> None:
+        self._bucket, self._lists = bucket, lists
+        self._method, self._headers, self._body = request.method, request.headers, body
+        self._key = _key_in(request.url)
+        self._query = dict(parse_qsl(urlsplit(request.url).query, keep_blank_values=True))
+        self._if_match = request.headers.get("if-match", "").strip('"') or None
+        self._condition = OriginCondition(self._if_match, "if-none-match" in request.headers)
+
+    def execute(self) -> Response:
+        bucket, key, upload = self._bucket, self._key, self._query.get("uploadId", "")
+        match self._method, bool(key), *sorted(self._query):
+            case ("GET", False, "versioning") | ("GET", False, *_, "versions"):
+                return _document(Nothing="")
+            case "GET" | "HEAD", False, *_:
+                return self._list()
+            case ("GET" | "HEAD", True) | ("GET" | "HEAD", True, "partNumber"):
+                return self._get()
+            case ("PUT", True) | ("PUT", True, "partNumber", "uploadId"):
+                return self._put(upload)
+            case _, True, "tagging":
+                return self._tagging()
+            case "POST", False, "delete":
+                return _document(DeleteResult="".join(map(self._delete, self._sent("Object", "Key"))))
+            case "POST", True, "uploads":
+                return _document(InitiateMultipartUploadResult=xml(UploadId=bucket.create_upload(key, self._label())))
+            case "POST", True, "uploadId":
+                parts = [(int(number), etag) for number, etag in self._sent("Part", "PartNumber")]
+                etag = bucket.complete_upload(upload, parts, self._condition)
+                return _document(CompleteMultipartUploadResult=xml(ETag=f'"{etag}"'))
+            case "DELETE", True, "uploadId":
+                bucket.abort_upload(upload)
+            case "DELETE", True:
+                bucket.delete_object(key, self._if_match)
+            case _:
+                raise BucketFailure(501, "NotImplemented")
+        return _response(204, {}, b"")
+
+    def _get(self) -> Response:
+        about = self._bucket.head_object(self._key)
+        if self._if_match not in (None, about.etag):
+            raise BucketFailure(412, "PreconditionFailed")
+        headers = {_META + name: value for name, value in about.metadata.items()} | about.headers
+        headers |= {"etag": f'"{about.etag}"', "content-type": about.content_type}
+        headers["last-modified"] = formatdate(about.modified_at_ms / 1000, usegmt=True)
+        if tags := self._bucket.tags.get(self._key):
+            headers["x-amz-tagging-count"] = str(tags.count(b"<Tag>"))
+        content = self._bucket.objects[self._key][1]
+        if "range" not in self._headers:
+            return _response(200, headers, content)
+        span = _span(self._headers["range"], len(content))
+        headers["content-range"] = f"bytes {span.start}-{span.stop - 1}/{len(content)}"
+        return _response(206, headers, content[span.start : span.stop])
+
+    def _put(self, upload: str) -> Response:
+        body, label = self._body, self._label()
+        # stricter than S3: a shipment must have a checksum
+        checksum = self._headers.get("x-amz-checksum-sha256", "" if DIGEST_NAME in label.metadata else None)
+        if checksum is not None and base64.b64decode(checksum) != hashlib.sha256(body).digest():
+            raise BucketFailure(400, "BadDigest")
+        if source := unquote(self._headers.get("x-amz-copy-source", "")).removeprefix("/").partition("/")[2]:
+            about = self._bucket.head_object(source)
+            if_match = self._headers.get("x-amz-copy-source-if-match", about.etag).strip('"')
+            body = self._bucket.copied(source, if_match, self._headers.get("x-amz-copy-source-range", ""))
+            if self._headers.get("x-amz-metadata-directive") != "REPLACE":
+                label = ObjectLabel(about.content_type, about.metadata, about.headers)
+        if upload:
+            etag = self._bucket.upload_part(upload, int(self._query["partNumber"]), body)
+        else:
+            etag = self._bucket.put_object(self._key, body, label, self._condition)
+        if source:
+            return _document(**{"CopyPartResult" if upload else "CopyObjectResult": xml(ETag=f'"{etag}"')})
+        return _response(200, {"etag": f'"{etag}"'}, b"")
+
+    def _tagging(self) -> Response:
+        self._bucket.head_object(self._key)
+        if self._method == "GET":
+            return _response(200, {}, self._bucket.tags.get(self._key) or xml(Tagging=xml(TagSet="")).encode())
+        self._bucket.tags[self._key] = self._body
+        return _response(200 if self._body else 204, {}, b"")
+
+    def _delete(self, target: tuple[str, str]) -> str:
+        key, etag = target
+        try:
+            self._bucket.delete_object(key, etag or None)
+        except BucketFailure as failure:
+            return xml(Error=xml(Key=escape(key), Code=failure.code))
+        return xml(Deleted=xml(Key=escape(key)))
+
+    def _list(self) -> Response:
+        query = self._query
+        prefix, delimiter, limit = query.get("prefix", ""), query.get("delimiter", ""), int(query.get("max-keys", 1000))
+        token, start = query.get("continuation-token", ""), query.get("start-after") or query.get("marker", "")
+        names, next_token = self._bucket.listings.page(self._lists, prefix, delimiter, limit, token, start)
+        is_truncated = bool(next_token)
+        listed = xml(IsTruncated=str(is_truncated).lower(), KeyCount=len(names))
+        is_encoded = "encoding-type" in query
+        listed += xml(EncodingType="url") if is_encoded else ""
+        for name, about in names.items():
+            text = quote(name) if is_encoded else escape(name)
+            if about is None:
+                listed += xml(CommonPrefixes=xml(Prefix=text))
+                continue
+            modified = datetime.fromtimestamp(about.modified_at_ms / 1000, UTC).isoformat()
+            entry = xml(Key=text, ETag=f'"{about.etag}"', Size=about.size_bytes, LastModified=modified)
+            storage_class = about.headers.get("x-amz-storage-class")
+            listed += xml(Contents=entry + (xml(StorageClass=storage_class) if storage_class else ""))
+        if is_truncated and "list-type" in query:
+            listed += xml(NextContinuationToken=next_token)
+        elif is_truncated and delimiter:
+            listed += xml(NextMarker=text)
+        return _document(ListBucketResult=listed)
+
+    def _label(self) -> ObjectLabel:
+        sent = self._headers
+        metadata = {name.removeprefix(_META): value for name, value in sent.items() if name.startswith(_META)}
+        headers = {name: value for name, value in sent.items() if name in HEADERS}
+        return ObjectLabel(sent.get("content-type", "binary/octet-stream"), metadata, headers)
+
+    def _sent(self, item: str, name: str) -> list[tuple[str, str]]:
+        """Return, for each element `item` in the request's XML body, the text of its child `name` and its ETag."""
+        items = parse(self._body).iter(item)
+        return [(each.findtext(name, ""), each.findtext("ETag", "").strip('"')) for each in items]
+
+
+def _key_in(url: str) -> str:
+    parts = urlsplit(url)
+    path = unquote(parts.path).removeprefix("/")
+    return path if ".s3." in parts.netloc else path.partition("/")[2]
+
+
+def _span(header: str, size_bytes: int) -> range:
+    first, last = header.removeprefix("bytes=").split("-")
+    span = range(size_bytes)[int(first) : int(last) + 1 if last else None] if first else range(size_bytes)[-int(last) :]
+    if not span:
+        raise BucketFailure(416, "InvalidRange")
+    return span
+
+
+def _response(status: int, headers: dict[str, str], body: bytes) -> Response:
+    headers["content-length"] = str(len(body))
+    return Response(status, {name.encode(): value.encode() for name, value in headers.items()}, body)
+
+
+def _document(**root: str) -> Response:
+    return _response(200, {}, xml(**root).encode())
+
+
+def _refusal(failure: BucketFailure) -> Response:
+    headers = {} if failure.retry_after_s is None else {"retry-after": f"{failure.retry_after_s:g}"}
+    return _response(failure.status or 500, headers, xml(Error=xml(Code=failure.code)).encode())

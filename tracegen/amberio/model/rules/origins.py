@@ -1,0 +1,212 @@
+"""The model's rules for administering origins in shared mode, and their cache (docs/operate/cache.md)."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from tracegen.amberio.model.patterns import ANY, Including, OneOf, Satisfying
+from tracegen.amberio.model.principals import authorize_admin, principal_of
+from tracegen.amberio.model.request import INVALID, Request, read, rule
+from tracegen.amberio.model.rules.limits import administered_bucket
+from tracegen.amberio.model.state import REGION, Attachment, Bucket, State
+from tracegen.amberio.model.steps import Document, Step
+
+CONFLICT: Final = "409 AttachmentConflict"
+SHORT_TTL_S: Final = 3
+ORIGIN_KEY: Final = {"access_key_id": "cloud", "secret_access_key": "secret-of-cloud"}
+_DEFAULTS: Final = {
+    "ttl_s": 60,
+    "is_read_only": False,
+    "serves_stale": False,
+    "upload_bytes_per_s": 0,
+    "download_bytes_per_s": 0,
+}
+_OF_ONE_WRITER: Final = ("object-lock", "encryption", "lifecycle", "notification", "replication", "quota")
+
+
+@rule("admin:AttachOrigin")
+def attach(request: Request) -> Document:
+    authorize_admin(request)
+    state, name = request.state, request["bucket"]
+    if name in state.buckets and "archive" in state.features:  # which may still have objects that were deleted
+        request.may_fail(CONFLICT)
+    bucket = state.buckets.setdefault(name, Bucket(name, principal_of(request).account, request.now()))
+    request.check(not bucket.origin and not bucket.objects, CONFLICT)
+    check_may_be_shared(request, bucket)
+    bucket.origin = _edited(request, Attachment(request.chosen("OriginId"), "", _DEFAULTS))
+    bucket.uploads.clear()
+    return _shown(name, bucket.origin)
+
+
+@rule("admin:ChangeOrigin")
+def change(request: Request) -> Document:
+    bucket, before = _attached(request)
+    bucket.origin = _edited(request, before)
+    return _shown(bucket.name, bucket.origin)
+
+
+@rule("admin:DetachOrigin")
+def detach(request: Request) -> Document:
+    _attached(request)[0].origin = None
+    _forget(request.state, request["bucket"])
+    return request.given("bucket")
+
+
+@rule("admin:ListOrigins")
+def list_origins(request: Request) -> list[object]:
+    authorize_admin(request)
+    default: list[object] = [Including({"bucket": "*"})] if "archive" in request.state.features else []
+    return default + [
+        _shown(name, each.origin) if each.origin else Including({"bucket": name})
+        for name, each in sorted(request.state.buckets.items())
+        if each.origin or each.exclusive
+    ]
+
+
+@rule("admin:GetCacheStatus")
+def status(request: Request) -> object:
+    bucket, origin = _attached(request)
+    ratio = Satisfying("a ratio", lambda found: 0 <= (found or 0) <= 1)
+    figures = {"hit_ratio": ratio, "byte_hit_ratio": ratio, "pinned_bytes": ANY if origin.pins else 0}
+    return Including({**_shown(bucket.name, origin), **figures})
+
+
+@rule("admin:PinCache")
+def pin(request: Request) -> object:
+    (bucket, origin), named = _attached(request), {request["prefix"] or ""}
+    bucket.origin = origin._replace(pins=origin.pins - named if request["is_pinned"] is False else origin.pins | named)
+    renew(request.state, bucket.name, origin, request["prefix"] or "")
+    return status(request)
+
+
+@rule("admin:WarmCache")
+def warm(request: Request) -> Document:
+    """Predict the totals of warming the cache with the origin's objects under a prefix.
+
+    Objects under SSE-C are skipped. The client adds up the responses of all calls that the warming takes.
+    """
+    bucket, origin = _attached(request)
+    renew(request.state, bucket.name, origin, request["prefix"] or "")
+    objects = request.state.cloud[origin.url].objects
+    found = {key: own[0] for key, own in objects.items() if key.startswith(request["prefix"] or "")}
+    skipped = {key: ANY for key, version in found.items() if "SSECustomerKeyMD5" in version.encryption}
+    sizes = [len(version.body) for key, version in found.items() if key not in skipped]
+    return {"objects": len(sizes), "size_bytes": sum(sizes), "skipped": skipped}
+
+
+@rule("admin:InvalidateCache", "admin:EvictCache")
+def drop(request: Request) -> Document:
+    """Predict the effect of `amberio origin invalidate` or `amberio origin evict` on the keys below a prefix.
+
+    Eviction only frees the space of unpinned objects. The cache may go on treating a key as absent until the TTL ends,
+    because it records absences as ranges, which can begin before the prefix.
+    """
+    (bucket, origin), state = _attached(request), request.state
+    is_eviction, before = request.step.name == "EvictCache", dict(state.outdated)
+    _forget(state, bucket.name, request["prefix"] or "", *origin.pins if is_eviction else ())
+    for path in before if is_eviction else ():
+        state.outdated[path] = state.outdated[path] or tuple(each for each in before[path] if not each)
+    return {"size_bytes": ANY, "silent": ANY if request.state.nodes[1:] else None}
+
+
+@rule("admin:FlushOrigin")
+def flush(request: Request) -> Document:
+    """Predict that flushing a shared bucket sends nothing, since such a bucket has nothing that its origin lacks."""
+    _attached(request)
+    return {"objects": 0, "size_bytes": 0}
+
+
+@rule("operator:AwaitTtl")
+def await_ttl(request: Request) -> None:
+    """Model a wait of `SHORT_TTL_S` seconds, after which buckets with at most that TTL serve no stale objects."""
+    state = request.state
+    origins = {name: each.origin for name, each in state.buckets.items() if each.origin}
+    for name, origin in request.require(origins, "no bucket has an origin").items():
+        if origin.settings["ttl_s"] <= SHORT_TTL_S:
+            for path in (path for path in state.outdated if path[0] == name):
+                state.expired[path], state.outdated[path] = state.expired.get(path, ()) + state.outdated[path], ()
+
+
+@rule("operator:CycleOrigin")
+def cycle_origin(request: Request) -> None:
+    """Model attaching a bucket to an exclusive origin, moving it, and detaching it again.
+
+    The objects stay as they are, except that the key in the step's parameter `deleted` loses all its versions.
+    """
+    state, name = request.state, request["bucket"]
+    bucket = request.require(state.buckets.get(name), "there is no such bucket")
+    request.require(not (bucket.origin or bucket.exclusive or state.is_logged(name)), "it cannot be attached")
+    request.require(not (state.is_recovered and "archive" in state.features), "the origin may have objects of it")
+    request.require(all(len(key.encode()) < 900 and is_offered(key) for key in bucket.objects), "a key does not fit")
+    if request["deleted"]:
+        request.require(not any(bucket.settings.values()), "its rules may refuse or report a delete")
+        bucket.objects.pop(request["deleted"], None)
+    bucket.generations.clear()
+
+
+def check_may_be_shared(request: Request, bucket: Bucket, error: str = CONFLICT) -> None:
+    """Record `error` if the bucket has a setting that a shared origin rules out, such as versioning or a quota.
+
+    Such features would miss the changes that other writers make at the origin.
+    """
+    request.check(not bucket.versioning and not any(map(bucket.settings.get, _OF_ONE_WRITER)), error)
+
+
+def renew(state: State, bucket: str, origin: Attachment, prefix: str) -> None:
+    """Model a list of the origin, which may start the TTL again for expired states that have the current ETag."""
+    for (name, key), expired in state.expired.items():
+        if name == bucket and key.startswith(prefix) and (current := state.cloud[origin.url].current(key)):
+            alike = tuple(each for each in expired if each and each[0].etag == current.etag)
+            state.outdated[name, key] = alike + state.outdated[name, key]
+            state.expired[name, key] = tuple(each for each in expired if each not in alike)
+
+
+def _attached(request: Request) -> tuple[Bucket, Attachment]:
+    authorize_admin(request)
+    bucket = administered_bucket(request)
+    return bucket, request.require(bucket.origin, CONFLICT)
+
+
+def _edited(request: Request, origin: Attachment) -> Attachment:
+    if request["url"] not in (None, origin.url):
+        origin = origin._replace(id=request.chosen("OriginId"), url=request["url"])
+        _forget(request.state, request["bucket"])
+    request.require(origin.url in request.state.cloud and request.given(*ORIGIN_KEY) in ({}, ORIGIN_KEY), INVALID)
+    if request["access_key_id"] or request["credentials"]:
+        origin = origin._replace(key=request["access_key_id"] and request.chosen("KeyName"))
+    return origin._replace(settings={**origin.settings, **request.given(*_DEFAULTS)})
+
+
+def _forget(state: State, bucket: str, prefix: str = "", *pins: str) -> None:
+    for name, key in state.outdated:
+        if name == bucket and key.startswith(prefix) and not key.startswith(pins):
+            state.outdated[name, key] = state.expired[name, key] = ()
+
+
+def _shown(name: str, origin: Attachment) -> Document:
+    """Return a pattern for an attachment in the admin API. It has no secret, and may omit default settings."""
+    bucket, _, prefix = origin.url.removeprefix("s3://").partition("/")
+    stored = {"access_key_id": ORIGIN_KEY["access_key_id"], "name": origin.key}
+    fields = {
+        "id": origin.id,
+        "location": {"bucket": bucket, "prefix": prefix, "region": OneOf((None, REGION))},
+        "credentials": stored if origin.key else OneOf((None, "environment")),
+        "pins": sorted(origin.pins),
+        "attached_ms": ANY,
+        "has_md5_etags": ANY,
+        "lists_in_order": OneOf((None, True)),
+        **{
+            each: OneOf((None, value)) if value == _DEFAULTS[each] else value for each, value in origin.settings.items()
+        },
+    }
+    return {"bucket": name, "origin": fields}
+
+
+def read_back(state: State) -> Iterator[Step]:
+    """Yield a read of the list of attached origins, if the run has the feature `origins`."""
+    if "origins" in state.features:
+        yield read("admin:ListOrigins")
+
+
+def is_offered(key: str) -> bool:
+    """Return whether a key is allowed at an origin: it has no segment `.` or `..`, which an origin might resolve."""
+    return {".", ".."}.isdisjoint(key.split("/"))

@@ -1,0 +1,1 @@
+"""Work that takes many simulated runs: trying seeds and mutants, and shrinking failures."""

@@ -1,0 +1,1 @@
+"""Shrinks a failing run in the simulator, to fewer operations, faults, nodes and keys."""

@@ -1,0 +1,124 @@
+"""Random parameters for shared origins and their objects, derived from those for S3 where possible."""
+
+from dataclasses import replace
+from functools import partial
+from itertools import repeat
+from typing import Any, Final
+
+from tracegen.amberio.model.rules.origins import ORIGIN_KEY, SHORT_TTL_S, is_offered
+from tracegen.amberio.model.rules.shared import NO_CACHE, with_origins
+from tracegen.amberio.model.state import LOCATIONS, Bucket
+from tracegen.amberio.model.steps import ACCOUNTS, Document
+from tracegen.amberio.sequences.draws import objects
+from tracegen.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite, draws
+
+NAMES: Final = ("edge-1", "edge-2", "edge-3")
+"""The names of shared buckets. Other modules do not draw these buckets while they are attached to an origin."""
+_WEIGHTS: Final = {
+    "GetObject": 20,
+    "PutObject": 8,
+    **dict.fromkeys(("HeadObject", "DeleteObject", "CopyObject", "ListObjects", "ListObjectsV2"), 3),
+    **dict.fromkeys(("PostObject", "DeleteObjects", "PutObjectTagging", "PutBucketPolicy"), 1),
+    **dict.fromkeys(("UploadPart", "UploadPartCopy", "CompleteMultipartUpload"), 1),
+    **dict.fromkeys(("GetObjectTagging", "DeleteObjectTagging", "GetObjectAttributes", "ListObjectVersions"), 0.5),
+    **dict.fromkeys(("CreateMultipartUpload", "AbortMultipartUpload", "ListParts", "ListMultipartUploads"), 0.4),
+    **dict.fromkeys(("PutBucketVersioning", "PutBucketEncryption", "DeleteBucket"), 0.3),
+}
+
+
+def _settings(draw: Draw) -> dict[str, Any]:
+    return {
+        "ttl_s": draw.sometimes(0, SHORT_TTL_S, SHORT_TTL_S, 3600, share=0.7),
+        "is_read_only": draw.sometimes(True, False, False, False, share=0.5),
+        "serves_stale": draw.sometimes(True, False),
+        "upload_bytes_per_s": draw.sometimes(0, 10**6),
+        "download_bytes_per_s": draw.sometimes(0, 10**6),
+        **draw.pick({}, {"credentials": "environment"}, *4 * [ORIGIN_KEY], ORIGIN_KEY | {"secret_access_key": "wrong"}),
+    }
+
+
+@draws("admin:AttachOrigin", weight=0.7, feature="origins")
+def attach(draw: Draw) -> Document:
+    name = draw.existing(NAMES, f"edge-{len(draw.state.buckets)}")  # detached buckets may have got objects
+    return {"bucket": name, "url": draw.existing(LOCATIONS, "s3://absent/", "cloud"), **_settings(draw)}
+
+
+@draws("admin:DetachOrigin", "admin:FlushOrigin", "admin:GetCacheStatus", weight=0.4, feature="origins")
+def any_attached(draw: Draw) -> dict[str, Any]:
+    return {"bucket": draw.existing([_shared_bucket(draw).name], *NAMES)}
+
+
+@draws("admin:ChangeOrigin", weight=1.5, feature="origins")
+def change(draw: Draw) -> Document:
+    return any_attached(draw) | _settings(draw) | {"url": draw.sometimes(*LOCATIONS, "s3://absent/")}
+
+
+@draws("admin:WarmCache", "admin:EvictCache", "admin:InvalidateCache", weight=1.5, feature="origins")
+def any_prefix(draw: Draw) -> dict[str, Any]:
+    return any_attached(draw) | {"prefix": draw.sometimes("a", "a/", "b", share=0.6)}
+
+
+draws("admin:PinCache", feature="origins")(lambda draw: any_prefix(draw) | {"is_pinned": draw.sometimes(False)})
+draws("admin:ListOrigins", "operator:AwaitTtl", weight=0.7, feature="origins")(lambda draw: {})
+
+
+@draws("operator:CycleOrigin", weight=1.5, feature="origins")
+def cycle_origin(draw: Draw) -> Document:
+    draw.needs((bucket := draw.bucket()).objects, "s3:PutObject")
+    modes = [draw.pick("write_through", "write_back") for _ in range(draw.pick(1, 2))]
+    may_delete = "archive" in draw.state.features and not any(bucket.settings.values())
+    deleted = min(bucket.objects, default=None) if may_delete else None
+    return {"bucket": bucket.name, "prefix": f"cycle-{draw.rng.getrandbits(32)}", "modes": modes, "deleted": deleted}
+
+
+def _shared_bucket(draw: Draw) -> Bucket:
+    """Draw a shared bucket, filled with its origin's objects. The first is preferred, so that steps hit its cache."""
+    shared = [each for each in with_origins(draw.state).buckets.values() if each.origin]
+    if not shared:
+        raise Prerequisite("admin:AttachOrigin")
+    rivals = [each for each in shared if each.name == draw.rival.get("Bucket")]
+    return draw.rng.choice(rivals or 2 * shared[:1] + shared)
+
+
+def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
+    """Draw the parameters of the S3 operation `name` in this bucket, without version ids or date conditions.
+
+    The origin has no versions, and the cache knows no exact dates.
+    """
+    state, draw.state = draw.state, replace(draw.state, buckets={bucket.name: replace(bucket, origin=None)})
+    try:
+        drawn = next(
+            each for each in map(DRAWS[f"s3:{name}"].parameters, repeat(draw)) if each["Bucket"] == bucket.name
+        )
+    except Prerequisite as first:
+        raise Prerequisite(str(first).replace("s3:", "shared:")) from None
+    finally:
+        draw.state = state
+    return {field: value for field, value in drawn.items() if not field.endswith(("VersionId", "Since"))}
+
+
+def _through_cache(name: str, draw: Draw) -> Document:
+    bucket = _shared_bucket(draw)
+    drawn = _of_s3(draw, name, bucket)
+    if name in ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2"):
+        drawn["Extra"] = draw.sometimes(NO_CACHE, share=0.15)
+    elif name == "DeleteObjects":
+        offered = [each for each in drawn["Delete"]["Objects"] if is_offered(each["Key"])]
+        drawn["Delete"]["Objects"] = offered or [{"Key": "a"}]
+    elif "Copy" in name and draw.maybe():
+        drawn |= objects.copy_source(draw)[0]
+    draw.account = draw.pick(bucket.owner, *ACCOUNTS) if "policy" in bucket.settings and draw.maybe() else bucket.owner
+    return drawn
+
+
+def _at_origin(name: str, draw: Draw) -> Document:
+    origin = _shared_bucket(draw).origin
+    assert origin is not None
+    drawn = _of_s3(draw, name, draw.state.cloud[origin.url])
+    return {field: value for field, value in drawn.items() if not field.startswith(("ACL", "Grant"))}
+
+
+for _name, _weight in _WEIGHTS.items():
+    draws(f"shared:{_name}", weight=_weight, feature="origins")(partial(_through_cache, _name))
+for _name, _weight in {"PutObject": 8, "DeleteObject": 2, "PutObjectTagging": 1}.items():
+    draws(f"cloud:{_name}", weight=_weight, feature="origins")(partial(_at_origin, _name))

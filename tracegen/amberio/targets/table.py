@@ -1,0 +1,123 @@
+"""The table of the simulator's targets.
+
+To add a target, write a module with `simulate(case, run_paths)`, and add a row to `TARGETS`. The module may also have
+`SCENARIOS`, if it runs fixed scripts that a seed only varies.
+
+The modules are imported on first use. They import the server, which a process must not do before its mutants are
+installed.
+"""
+
+import importlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from types import ModuleType
+from typing import Final
+
+from tracegen.amberio.scenarios import scenario as scenarios
+from tracegen.amberio.scenarios.generator import base, extensions
+from tracegen.amberio.scenarios.generator.triggers import with_triggers
+from tracegen.amberio.scenarios.scenario import AmberioScenario
+from tracegen.amberio.targets.case import Case, RunResult, TargetScenario
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths
+
+
+@dataclass(frozen=True)
+class SimTarget:
+    """A system that `tracegen sim` can test: a whole cluster or one subsystem.
+
+    Attributes:
+        summary: The one-line description that users see in the list of targets.
+        module: The module with the target's function `simulate`, relative to this package.
+        seeds: The number of seeds that are run by default.
+        generator: The function that draws a cluster scenario from a seed, if the target runs such scenarios.
+    """
+
+    summary: str
+    module: str = "cluster"
+    seeds: int = 200
+    generator: Callable[[int], AmberioScenario] | None = None
+
+    def simulate(self, case: Case, run_paths: RunPaths) -> RunResult:
+        """Run a case of this target in the current process, and return its checked result.
+
+        Raises:
+            HarnessError: This machine cannot run the case, for example because FUSE is missing.
+        """
+        if self.generator and not case.scenario:
+            case = replace(case, scenario=self.drawn_scenario(case.seed) or "")
+        result: RunResult = self._imported().simulate(case, run_paths)
+        return result
+
+    def scenarios(self) -> Mapping[str, TargetScenario]:
+        """Return the target's fixed scenarios by name, or an empty mapping if it has none."""
+        return {} if self.generator else getattr(self._imported(), "SCENARIOS", {})
+
+    def drawn_scenario(self, seed: int) -> AmberioScenario | None:
+        """Return the cluster and the faults that a seed draws, or None if the target has no such scenario."""
+        if self.generator:
+            return with_triggers(seed, self.generator(seed))
+        draw = getattr(self._imported(), "drawn_scenario", None)
+        return draw(seed) if draw else None
+
+    def shrunk_test(self, case: Case) -> str:
+        """Return the source of a short test that fails like this case, or "" if the target cannot make one."""
+        return str(getattr(self._imported(), "shrunk_test", lambda _: "")(case))
+
+    def _imported(self) -> ModuleType:
+        return importlib.import_module(f"{__package__}.{self.module}")
+
+
+TARGETS: Final[Mapping[str, SimTarget]] = {
+    "cluster": SimTarget("faults, corners and hangs in rotation", generator=extensions.rotation),
+    "faults": SimTarget("1 to 7 nodes with a random load and random faults", generator=base.draw),
+    "corners": SimTarget("written scenarios in which settings and faults coincide", generator=extensions.corner),
+    "hangs": SimTarget("a node hangs, and clients of the others must not notice", generator=extensions.hanging),
+    "membership": SimTarget("faults and changes of membership, on up to 16 nodes", generator=extensions.membership),
+    "brief-membership": SimTarget("the same in short runs of at most four nodes", generator=extensions.brief),
+    "erasure": SimTarget("faults with erasure codes, and their conversion", generator=extensions.erasure),
+    "glitches": SimTarget("faults, and late or failed calls at rare places", generator=extensions.glitches),
+    "rolling": SimTarget("nodes fail in turn, with no time to catch up", generator=extensions.rolling_outages),
+    "lookups": SimTarget("faults, while registers are evicted and looked up again", generator=extensions.lookups),
+    "cache": SimTarget("two shared buckets and a foreign writer, under faults", generator=extensions.shared_buckets),
+    "model": SimTarget("all APIs and operator actions on one node, against the reference model", "model", 100),
+    "model-cluster": SimTarget("the same on a cluster, with faults and traces", "model", 30),
+    "incidents": SimTarget("data lost for good, and the manual's way to recover", "incidents.run"),
+    "volumes": SimTarget("a block volume on a cluster under faults", "subsystems.volumes", 100),
+    "log-tier": SimTarget("the log-authoritative tier under faults and crashes", "subsystems.log_tier.run", 50),
+    "store": SimTarget("the store of one node against a model", "subsystems.store.run", 50),
+    "crash": SimTarget("real storage code on all that a crash may leave (FUSE)", "subsystems.crash.run"),
+    "bit-rot": SimTarget("damaged pages of a large database, and of an origin", "subsystems.bit_rot", 3),
+    "behaviours": SimTarget("the code follows behaviours that TLC generates from a spec", "behaviours.run"),
+}
+
+
+def find_target(name: str) -> SimTarget:
+    """Return the simulator target with the given name. Raises HarnessError if there is none."""
+    if name not in TARGETS:
+        raise HarnessError(f"no target is called {name!r}; there are: {', '.join(TARGETS)}")
+    return TARGETS[name]
+
+
+def cases_of(name: str, chosen: Sequence[str] = (), seeds: Sequence[int] = ()) -> list[Case]:
+    """Return the cases to run for the named target, one for each combination of a scenario and a seed.
+
+    Args:
+        chosen: The scenarios to run. If it is empty, all fixed scenarios run, or the seeds generate the scenarios.
+        seeds: The seeds to run. If it is empty, each scenario gets its default seeds.
+
+    Raises:
+        HarnessError: The target or a chosen scenario does not exist.
+    """
+    target = find_target(name)
+    if target.generator:
+        defaults: dict[str, Sequence[int]] = {each: [scenarios.find(each).seed] for each in chosen}
+    elif target.module == "model":  # a scenario is a list of features
+        defaults = dict.fromkeys(chosen, range(1, target.seeds + 1))
+    else:
+        known = target.scenarios()
+        if unknown := [each for each in chosen if each not in known]:
+            raise HarnessError(f"{name} has no scenario {unknown[0]!r}; it has: {', '.join(known) or 'none'}")
+        defaults = {each: known[each].seeds for each in chosen or known}
+    defaults = defaults or {"": range(1, target.seeds + 1)}
+    return [Case(seed, name, scenario) for scenario, own in defaults.items() for seed in seeds or own]

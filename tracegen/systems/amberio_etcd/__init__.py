@@ -1,1 +1,0 @@
-"""Amberio with its log in etcd, as a plug-in of its own."""

@@ -1,1 +1,0 @@
-"""Makes `tracegen/systems/amberio/sequences` a plug-in of its own."""
