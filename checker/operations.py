@@ -91,6 +91,7 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
 
     Attributes:
         kind: A category that groups faults with different names.
+        preset: A more specific name of the kind, such as "kill_all" for a "kill" of every node, or "".
         end_us: The time at which the fault was healed, on the history's clock, or None if it never was.
         links: The affected network links, as (source node, destination node).
         detail: The observation of the probe that tested whether the fault took effect.
@@ -99,6 +100,7 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
 
     name: str
     kind: str = ""
+    preset: str = ""
     start_us: int
     end_us: int | None = None
     nodes: tuple[str, ...] = ()

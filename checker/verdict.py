@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import force_setattr, replace
 
 from checker.errors import CannotCheck
+from checker.identity import NOT_RECOVERED, PROBLEM, Identity, gist
 from checker.operations import Operation
 from checker.scope import Detail, Scope
 
@@ -82,6 +83,8 @@ class RefusedEvent(msgspec.Struct, frozen=True, kw_only=True):
         state: The value of each variable before the event.
         enabled: Lines that describe what the event's node could have done instead.
         context: The surrounding events, in the order of the replay.
+        violated: The name of the invariant, property or rule that the event violates, if that is why it is refused.
+        unchecked_events: The number of other events that were not checked, because the replay ended at this one.
     """
 
     id: str
@@ -95,6 +98,8 @@ class RefusedEvent(msgspec.Struct, frozen=True, kw_only=True):
     state: dict[str, str] = {}
     enabled: list[str] = []
     context: list[ShownEvent] = []
+    violated: str = ""
+    unchecked_events: int = 0
 
 
 class LogLine(msgspec.Struct, frozen=True):
@@ -163,6 +168,29 @@ class Anomaly(msgspec.Struct, frozen=True):
     logs: dict[str, tuple[LogLine, ...]] = {}
     finding: Finding | None = None
 
+    @property
+    def identity(self) -> Identity:
+        """The identity by which a search groups this anomaly, and by which a file of known findings names it."""
+        if self.event is None:
+            return Identity(anomaly=f"{PROBLEM}: {gist(self.explanation)}" if self.name == PROBLEM else self.name)
+        false = next((each.text for each in self.event.conjuncts if each.holds is False), "")
+        return Identity(self.event.action, self.event.violated or " ".join(false.split()))
+
+
+class KnownAnomalies(msgspec.Struct, frozen=True):
+    """The anomalies of a check that have matched one entry in the file of known findings (`checker/known.py`).
+
+    Attributes:
+        reason: The entry's reason for tolerating them.
+        unchecked_events: The number of trace events that were not checked behind them.
+    """
+
+    identity: Identity
+    reason: str
+    count: int
+    unchecked_events: int
+    example: Anomaly
+
 
 class Check(msgspec.Struct, frozen=True):
     """The result of checking one guarantee on a run, such as that its history is linearizable.
@@ -180,6 +208,7 @@ class Check(msgspec.Struct, frozen=True):
         outcomes: The number of the history's operations by outcome.
         keys: The status of each key, which is the partial result of an unchecked history. A model that checks all keys
             together has the single key "". The check of a trace module has the status of each log here.
+        known: The anomalies that a file of known findings tolerates. They are not in `anomalies`, nor in its counts.
     """
 
     name: str
@@ -196,6 +225,7 @@ class Check(msgspec.Struct, frozen=True):
     status: Status = "unchecked"
     details: list[str] = []
     """The `notes` that were given as a `Detail`. Every other note is a limit of the verdict."""
+    known: list[KnownAnomalies] = []
 
     def __post_init__(self) -> None:
         _record_details(self)
@@ -215,6 +245,7 @@ class Check(msgspec.Struct, frozen=True):
             anomalies=self.anomalies + other.anomalies,
             anomaly_counts=Counter(self.anomaly_counts) + Counter(other.anomaly_counts),
             reasons=self.reasons + other.reasons,
+            known=self.known + other.known,
             notes=self.notes + other.notes,
             details=self.details + other.details,
             observations=self.observations + other.observations,
@@ -275,6 +306,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         scope: The release of TLC, and the parts of each spec that were and were not checked.
         stages: The duration of each stage of the verification in seconds, by the stage's name.
         recorded_status: The status in the run's own verdict.json, if this verdict may not replace that one.
+        required_actions: The actions of the specs that the run must have taken to be accepted.
         schema: The version of this format.
     """
 
@@ -288,6 +320,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     scope: Scope = msgspec.field(default_factory=Scope)
     stages: dict[str, float] = {}
     recorded_status: Status | None = None
+    required_actions: tuple[str, ...] = ()
     schema: int = SCHEMA
     details: list[str] = []
     """The `notes` that were given as a `Detail`. Every other note is a limit of the verdict."""
@@ -315,8 +348,10 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
     def requiring(self, actions: Iterable[str]) -> "Verdict":
         """Return a copy of this verdict that is not accepted unless the run has taken these actions of its specs."""
+        actions = tuple(actions)
+        verdict = replace(self, required_actions=(*self.required_actions, *actions))
         reasons = list(self.scope.unmet(actions)) if self.check(TRACE).status == "accepted" else []
-        return self.extended(run_check((), reasons)) if reasons else self
+        return verdict.extended(run_check((), reasons)) if reasons else verdict
 
     def may_replace(self, earlier: "Verdict") -> bool:
         """Return whether this verdict may take the place of an earlier one on the same run.
@@ -329,6 +364,8 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
             checks = {(check.name, model) for check in verdict.required for model in ("", check.model)}
             return checks | {(spec.name, each) for spec in verdict.scope.specs for each in spec.checked}
 
+        if earlier.known and not self.known and self.status == "accepted":
+            return False
         failed = {(check.name, check.status) for check in earlier.required if check.status != "accepted"}
         if _SEVERITY[self.status] < _SEVERITY[earlier.status] and not failed <= {(TRACE, "unchecked")}:
             return False
@@ -348,6 +385,19 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     def anomalies(self) -> list[Anomaly]:
         """The violations that the required checks have found. The list is empty unless the run is refused."""
         return [anomaly for check in self.required for anomaly in check.anomalies]
+
+    @property
+    def findings(self) -> dict[Identity, Anomaly]:
+        """The first of `anomalies` with each identity, in the order of the checks."""
+        examples: dict[Identity, Anomaly] = {}
+        for anomaly in self.anomalies:
+            examples.setdefault(anomaly.identity, anomaly)
+        return examples
+
+    @property
+    def known(self) -> list[KnownAnomalies]:
+        """The anomalies that do not refuse the run, because a file of known findings lists them."""
+        return [each for check in self.checks for each in check.known]
 
     @property
     def reasons(self) -> list[str]:
@@ -391,10 +441,15 @@ def run_check(problems: Iterable[str], reasons: Iterable[str] = ()) -> Check:
     """Return the `Check` named "run", which reports on the execution of a run, apart from its traces and history.
 
     Args:
-        problems: The errors that occurred during the run. Each becomes an anomaly, and refuses the run.
+        problems: The errors that occurred during the run. Each becomes an anomaly, and refuses the run. The anomaly
+            is named "not-recovered" if the message begins with that word and a colon, and otherwise "problem".
         reasons: The reasons why the run proves too little. If there are no problems, they make the check "unchecked".
     """
-    return Check(RUN, [Anomaly("problem", problem) for problem in problems], list(reasons))
+    split = ((each, *each.partition(": ")) for each in problems)
+    found = [
+        Anomaly(name, text) if name == NOT_RECOVERED else Anomaly(PROBLEM, whole) for whole, name, _, text in split
+    ]
+    return Check(RUN, found, list(reasons))
 
 
 def read_verdict(file: Path) -> Verdict:

@@ -64,6 +64,7 @@ class Options:
         is_brief: Whether a refusal names only its first false condition, and the verdict lists neither
             unconstrained fields nor actions.
         session: A cache that supplies TLC and the manifests, in place of `tlc_jar`, `cluster` and `libraries`.
+        varies_fields: Whether to try the logged fields with other values, if the manifest asks for that.
     """
 
     manifest: Path | None = None
@@ -79,6 +80,7 @@ class Options:
     more_dirs: tuple[Path, ...] = ()
     is_brief: bool = False
     session: Session | None = None
+    varies_fields: bool = True
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
@@ -300,6 +302,7 @@ class _Verification:
     def _replay(self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, jvms: int) -> Replay:
         session = self._options.session
         driver = session.driver(manifest) if session else None
+        manifest = manifest if self._options.varies_fields else replace(manifest, vary_fields=False)
         return Replay(manifest, traces, tool, jvms=jvms, timeout_s=self._options.timeout_s, driver=driver)
 
     def _start(self, replay: Replay, behaviours: list["array[int]"]) -> None:
@@ -406,7 +409,9 @@ def _refusals(replay: Replay, replayed: Replayed, in_full: int, notes: list[str]
         notes.append(
             Detail(f"{len(keys)} traces were refused; the first {in_full} are explained in full, the others briefly")
         )
-    refused = []
+    refused, prefixes = [], replay.accepted_prefixes(replayed)
+    left = {key: len(replay.behaviour(key)) - length for key, length in prefixes.items()}
+    behind = {key: left.pop(key) - 1 for key in keys}
     for key in keys:
         broken, place = replay.broken_rules.get(key), replayed.refused.get(key)
         if broken is not None and place is not None:
@@ -414,5 +419,6 @@ def _refusals(replay: Replay, replayed: Replayed, in_full: int, notes: list[str]
                 broken = None
             elif broken.position < place:
                 place = None
-        refused.append(RefusedKey(key, place, broken))
+        abandoned = sum(left.pop(other, 0) for other in replayed.abandoned.get(key, ()))
+        refused.append(RefusedKey(key, place, broken, behind[key] + abandoned))
     return explain(replay, refused, in_full)

@@ -27,6 +27,10 @@ Strict = Annotated[
         "--strict/--no-strict", help="Exit with 2 if the result is provisional, because an outdated TLC has given it."
     ),
 ]
+KnownFile = Annotated[
+    Path | None,
+    typer.Option("--known", metavar="FILE", help="Count and show the findings that this file lists, but do not fail."),
+]
 Timeout = Annotated[
     float, typer.Option("--timeout", min=1, metavar="SECONDS", help="Stop each run of TLC after this time.")
 ]

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from checker.cli.options import (
     AsJson,
     FirstPath,
+    KnownFile,
     Libraries,
     ManifestFile,
     ModuleConfig,
@@ -22,6 +23,8 @@ from checker.cli.options import (
     refuse_options,
 )
 from checker.errors import CannotCheck
+from checker.history import HISTORY_FILE, read_history
+from checker.known import read_known, tolerating
 from checker.progress import Progress
 from checker.report import REPORT_FILE, as_junit, echo_verdict, rechecked_folder, write_reports
 from checker.terminal import echo, echo_json
@@ -59,6 +62,7 @@ def verify_command(
             help="Give no verdict unless the run has taken this action of the spec. May be repeated.",
         ),
     ] = None,
+    known: KnownFile = None,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
     junit: Annotated[
@@ -133,13 +137,15 @@ def verify_command(
     else:
         refuse_options({"set-aside": set_aside or None, "first-path": first_path or None}, "needs --trace-module")
         refuse_options({"config": config, "position": position}, "needs --trace-module")
+    entries = read_known(known)
     with Progress("verify") as progress:
         if trace_module:
             wanted = ModuleOptions(trace_module, config, position, None, set_aside or (), first_path)
             verdict = verify_logs(directories, wanted, options, progress.notify)
         else:
             verdict = verify(run, options, progress.notify)
-    verdict = verdict.requiring(required_actions or ())
+    faults = read_history(run).faults if entries and (run / HISTORY_FILE).is_file() else ()
+    verdict = tolerating(verdict.requiring(required_actions or ()), entries, faults)
     earlier = recorded_verdict(run)
     is_partial = since_ms is not None and bool(earlier.checks) and verdict.status == "accepted"
     if is_partial or not verdict.may_replace(earlier):

@@ -55,11 +55,13 @@ class RefusedKey:
             the position was not searched for.
         broken: The rule on causes, invariant or property that an event broke, or None if only the spec's actions
             refused.
+        unchecked_events: The number of events, of this key or of others, that were not checked because of the refusal.
     """
 
     key: int
     place: int | None
     broken: BrokenRule | None
+    unchecked_events: int = 0
 
 
 def explain(replay: Replay, refused: Sequence[RefusedKey], in_full: int = EXPLAINED_MAX) -> list[Anomaly]:
@@ -131,6 +133,8 @@ def _refusal(replay: Replay, found: RefusedKey, evaluated: Evaluated, with_conte
         state=evaluated.state,
         enabled=evaluated.enabled,
         context=list(_context(replay, found.key, position or 0)) if with_context else [],
+        violated="" if broken is None else broken.formula or broken.rule,
+        unchecked_events=found.unchecked_events,
     )
     return Anomaly(broken.rule if broken is not None else NOT_A_STEP, "\n".join(lines), key=event.key, event=refused)
 

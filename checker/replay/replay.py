@@ -110,6 +110,7 @@ class Replayed:
             refusal is in `Replay.broken_rules`.
         collision: TLC's highest estimate of the probability that two states had the same fingerprint.
         reasons: The reasons why the replay gives no verdict. Empty if it gives one.
+        abandoned: The keys whose replay ended when TLC stopped at a violation, by the key of that violation.
         ends: The final state of each accepted key, if the run is checked in pieces.
     """
 
@@ -122,6 +123,7 @@ class Replayed:
     reasons: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     releases: set[Release] = field(default_factory=set)
+    abandoned: dict[int, set[int]] = field(default_factory=dict)
     ends: dict[int, State] = field(default_factory=dict)
 
 
@@ -206,11 +208,17 @@ class Replay:
             )
         if any(segment.offset for segment in self._segments):
             replayed.notes.append(Detail(f"replayed in {len(self._segments):,} segments, cut at snapshots"))
-        for key, place in replayed.refused.items():
-            if place is not None:
-                rest = self._behaviours[key][place:]
-                self.coverage.remove(rest, self.packer.records(rest))
+        for key, length in self.accepted_prefixes(replayed).items():
+            rest = self._behaviours[key][length:]
+            self.coverage.remove(rest, self.packer.records(rest))
         return replayed
+
+    def accepted_prefixes(self, replayed: Replayed) -> dict[int, int]:
+        """Return the number of events that are known to be accepted, for each key that was not accepted to its end."""
+        ends = [(key, place or 0) for key, place in replayed.refused.items()]
+        ends += [(key, broken.position) for key, broken in self.broken_rules.items()]
+        ends += [(other, 0) for others in replayed.abandoned.values() for other in others]
+        return dict(sorted(ends, reverse=True))  # the shortest prefix of a key comes last
 
     def _count_states(self, replayed: Replayed) -> None:
         replayed.expected = self._expected(replayed)
@@ -342,6 +350,8 @@ class Replay:
         stopped = [*batch.segments, batch.canary_segment][number - 1]  # the canary's earlier events are real
         if outcome.violated is not None:
             self._break_rule(stopped, place, *self._violation(outcome.violated, place))
+            others = {self._segments[each].key for each in batch.segments if each != stopped}
+            replayed.abandoned.setdefault(self._segments[stopped].key, set()).update(others)
             replayed.is_stopped = True
             replayed.notes.append(
                 "TLC stopped at the first violation of an invariant or a property, so there may be more"
@@ -352,7 +362,7 @@ class Replay:
             return False
         expression = self.driver.failed_expression(outcome.error or "")
         text = f"a value does not fit {f'`{expression}`' if expression else 'the spec'}: {values}"
-        self._break_rule(stopped, place, "mismatch", text)
+        self._break_rule(stopped, place, "mismatch", text, expression or "")
         self._replay_others(replayed, batch, stopped)
         return True
 
@@ -369,18 +379,18 @@ class Replay:
                 f"{len(others):,} of the traces were not checked, because too many have values that do not fit the spec"
             )
 
-    def _violation(self, violated: str, place: int) -> tuple[str, str]:
-        """Return the name and the text of the anomaly for an invariant or property that TLC reports as violated."""
+    def _violation(self, violated: str, place: int) -> tuple[str, str, str]:
+        """Return the fields of a `BrokenRule` after its position, for an invariant or property that TLC reports as violated."""
         properties = tlc_config.names(self.driver.config, "PROPERTY")
         is_invariant = not properties or violated in tlc_config.names(self.driver.config, "INVARIANT")
         name = violated if is_invariant else self.driver.violated_property(violated)
         text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
-        return "invariant" if is_invariant else "property", text
+        return "invariant" if is_invariant else "property", text, name
 
-    def _break_rule(self, number: int, place: int, rule: str, text: str) -> None:
+    def _break_rule(self, number: int, place: int, rule: str, text: str, formula: str) -> None:
         """Record that an event of a segment breaks a rule, unless an earlier event of the same key breaks one."""
         segment = self._segments[number]
-        broken = BrokenRule(segment.offset + min(max(place, 0), len(segment.indices) - 1), rule, text)
+        broken = BrokenRule(segment.offset + min(max(place, 0), len(segment.indices) - 1), rule, text, formula)
         if broken.position <= self.broken_rules.get(segment.key, broken).position:
             self.broken_rules[segment.key] = broken
 

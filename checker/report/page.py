@@ -85,9 +85,12 @@ def _figures(verdict: Verdict, history: History) -> Iterator[Figure]:
         tone = "" if effective == injected else "unsure"
         yield Figure("faults that took effect", str(effective), f"of {injected} injected", tone)
     if verdict.events:
-        yield Figure(
-            "events checked" if verdict.check(TRACE).is_of_logs else "node events checked", f"{verdict.events:,}"
-        )
+        checked = verdict.events - sum(each.unchecked_events for each in verdict.known)
+        yield Figure("events checked" if verdict.check(TRACE).is_of_logs else "node events checked", f"{checked:,}")
     if verdict.status != "unchecked":
         anomalies = sum(sum(check.anomaly_counts.values()) for check in verdict.required)
-        yield Figure("anomalies found", f"{anomalies:,}", tone="bad" if anomalies else "good")
+        yield Figure(
+            "new anomalies" if verdict.known else "anomalies found",
+            f"{anomalies:,}",
+            tone="bad" if anomalies else "good",
+        )

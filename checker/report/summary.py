@@ -18,7 +18,18 @@ from checker.report.timeline import caller, faults_during, interval
 from checker.run_file import RunFile
 from checker.scope import counted
 from checker.terminal import Terminal, printable
-from checker.verdict import HISTORY, RUN, TRACE, VERDICT_FILE, Anomaly, Check, ReplayDetails, Status, Verdict
+from checker.verdict import (
+    HISTORY,
+    RUN,
+    TRACE,
+    VERDICT_FILE,
+    Anomaly,
+    Check,
+    KnownAnomalies,
+    ReplayDetails,
+    Status,
+    Verdict,
+)
 
 LISTED_MAX: Final = 50  # anomalies of one check
 ERROR_GROUPS_MAX: Final = 6
@@ -59,11 +70,13 @@ def as_text(
         **_run_rows(verdict, run or RunFile()),
         **(_history_rows(history) if history else {}),
         "checked": "\n".join(checked(verdict)),
+        "findings": "\n".join(map(str, list(verdict.findings)[:LISTED_MAX])),
+        "known": "\n".join(map(known_line, verdict.known)),
         "limits": "\n".join(limits(verdict)),
         "report": str(report or ""),
     }
     summary = [summary_line(label, text, columns) for label, text in rows.items() if text]
-    last = verdict.scope.qualified(f"{_HEADINGS[verdict.status]}: {conclusion(verdict)}")
+    last = verdict.scope.qualified(f"{heading(verdict)}: {conclusion(verdict)}")
     paragraphs = [
         "\n".join(_verbose_lines(verdict, history)) if is_verbose else "",
         *(_anomalies(check, history.faults if history else ()) for check in verdict.checks),
@@ -109,7 +122,9 @@ def as_junit(verdict: Verdict) -> bytes:
     suite = ElementTree.Element("testsuite", name=name, time=str(verdict.stages.get("total", 0.0)))
     for check in verdict.checks:
         case = ElementTree.SubElement(suite, "testcase", classname=name, name=printable(check.name))
-        if check.status != "accepted":
+        if check.status == "accepted" and check.known:
+            ElementTree.SubElement(case, "skipped", message=printable("; ".join(map(known_line, check.known))))
+        elif check.status != "accepted":
             tag = "skipped" if not check.is_required else "failure" if check.status == "refused" else "error"
             text = _anomalies(check, ()) or "\n".join(check.reasons)
             ElementTree.SubElement(case, tag, message=printable(result(check))).text = printable(text)
@@ -122,15 +137,38 @@ def as_junit(verdict: Verdict) -> bytes:
     return bytes(ElementTree.tostring(suite, encoding="utf-8", xml_declaration=True))
 
 
+def heading(verdict: Verdict) -> str:
+    """Return the words that begin a verdict's last line. A run with a known finding is never called accepted."""
+    return "NO NEW FINDING" if verdict.status == "accepted" and verdict.known else _HEADINGS[verdict.status]
+
+
+def known_line(known: KnownAnomalies) -> str:
+    """Return a line with a known finding's identity, the number of its anomalies, and the reason for tolerating it."""
+    return f"{known.identity} ({counted(known.count, 'time')}): {known.reason}"
+
+
+def known_clause(verdict: Verdict) -> str:
+    """Return how many known findings have matched and how much of the traces they hid, or "" if none has matched."""
+    if not verdict.known:
+        return ""
+    text = f"{counted(len(verdict.known), 'known finding')} matched"
+    if any(each.identity.action for each in verdict.known):
+        unchecked = sum(each.unchecked_events for each in verdict.known)
+        text += f", and left {unchecked:,} of {counted(verdict.events, 'event')} unchecked"
+    return text
+
+
 def conclusion(verdict: Verdict) -> str:
     """Return the reason for a verdict's status in a few words, such as "3 anomalies in the nodes' traces"."""
+    if verdict.status == "accepted" and verdict.known:
+        return known_clause(verdict)
     if verdict.status == "accepted" and verdict.recorded_status not in (None, "accepted"):
         return f"these checks passed, but the run's own {VERDICT_FILE} says {verdict.recorded_status}"
     if verdict.status == "accepted":
         return "every check passed" if verdict.required == verdict.checks else "every required check passed"
     subjects = _SUBJECTS | ({TRACE: "the logs"} if verdict.check(TRACE).is_of_logs else {})
     found = [f"{_found(verdict.check(name))} in {subjects.get(name, name)}" for name in verdict.refused_by]
-    return ", ".join(found) or "there is no verdict on this run"
+    return "; ".join(filter(None, (", ".join(found) or "there is no verdict on this run", known_clause(verdict))))
 
 
 def checked(verdict: Verdict) -> Iterator[str]:
@@ -138,17 +176,19 @@ def checked(verdict: Verdict) -> Iterator[str]:
     trace, history = verdict.check(TRACE), verdict.check(HISTORY)
     if trace.status != "unchecked" and verdict.replay.spec:
         specs, events = spec_names(verdict.replay), counted(verdict.events, "event")
-        if verdict.status == "accepted":
+        if trace.known:
+            yield f"TLC checked the traces against {specs} only as far as the first refused event of each."
+        elif verdict.status == "accepted":
             yield _sentence(f"{verdict.scope.claim(specs)}: TLC replayed {events}")
         else:
             yield f"TLC checked {events} against {specs}, and found {_found(trace)}."
         yield from (_sentence(spec.coverage()) for spec in verdict.scope.specs if spec.actions)
     if history.status != "unchecked":
         model = f'the consistency model "{history.model}"' if history.model else "its consistency model"
-        yield f"The clients' history {'violates' if history.anomaly_counts else 'satisfies'} {model}."
+        yield f"The clients' history {'violates' if history.anomaly_counts or history.known else 'satisfies'} {model}."
     elif decided := sum(status != "unchecked" for status in history.keys.values()):
         yield f"The clients' history was checked for {decided:,} of {counted(len(history.keys), 'key')}."
-    if outcomes := Counter(OUTCOMES[check.status].lower() for check in _promises(verdict)):
+    if outcomes := Counter(_word(check, OUTCOMES).lower() for check in _promises(verdict)):
         noun = "promise" if history.status == "unchecked" else "further promise"
         yield f"{counted(outcomes.total(), noun)}: {_counted(outcomes)}."
 
@@ -170,7 +210,7 @@ def result(check: Check, words: Mapping[Status, str] = _STATUSES) -> str:
     """Return one line with a check's status and counts. `words` has the word to print for each status."""
     keys = Counter(words[status].lower() for key, status in check.keys.items() if key)
     parts = (
-        words[check.status] + (f": {_counted(check.anomaly_counts)}" if check.anomaly_counts else ""),
+        _word(check, words) + (f": {_counted(check.anomaly_counts)}" if check.anomaly_counts else ""),
         *(() if check.is_required else check.reasons),
         check.observations and f"observations: {check.observations:,}",
         check.outcomes and f"model: {check.model}",
@@ -203,6 +243,10 @@ def frequent_errors(operations: Iterable[Operation]) -> list[tuple[int, str]]:
             error = f"{each.outcome}: {' '.join(each.error.split()) or 'no response'}"
             groups[_VARYING.sub("", error)[:DETAIL_CHARACTERS_MAX]].append(error)
     return [(len(errors), errors[0]) for errors in sorted(groups.values(), key=len, reverse=True)[:ERROR_GROUPS_MAX]]
+
+
+def _word(check: Check, words: Mapping[Status, str]) -> str:
+    return "broken in a known way" if check.status == "accepted" and check.known else words[check.status]
 
 
 def _run_rows(verdict: Verdict, run: RunFile) -> dict[str, str]:

@@ -27,11 +27,13 @@ class BrokenRule:
 
     `position` is the event's position in its key's trace, from 0. `rule` is "causes", "carries", "begins", "invariant",
     "property" or, for a value that TLC cannot compare or apply, "mismatch". `text` is the explanation for the user.
+    `formula` is the name of the invariant or property, or the expression that a value does not fit.
     """
 
     position: int
     rule: str
     text: str
+    formula: str = ""
 
 
 class CauseRules:

@@ -65,6 +65,8 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
         conjuncts=found.conjuncts,
         state=found.state,
         context=context,
+        violated=outcome.broken or "",
+        unchecked_events=max(0, outcome.length - position),
     )
     return Anomaly(outcome.broken or NOT_A_STEP, "\n".join(lines), key=str(log.file), event=event)
 

@@ -6,6 +6,7 @@ Example: tracegen demo
 from typing import Final
 
 from checker.cli.program import ExitCodes, Groups, program
+from checker.errors import CannotCheck
 from tracegen.core.errors import HarnessError
 from tracegen.core.host import require_linux
 
@@ -105,4 +106,4 @@ def _admit(command: str) -> None:
         require_linux(f"`tracegen {command}`")
 
 
-app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError,), "tracegen: {}".format, _admit)
+app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError, CannotCheck), "tracegen: {}".format, _admit)

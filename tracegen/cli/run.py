@@ -2,7 +2,7 @@
 
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -10,9 +10,10 @@ from typing import Annotated, Any, Final, NoReturn
 
 import typer
 
-from checker.cli.options import Strict, Verbose
+from checker.cli.options import KnownFile, Strict, Verbose
 from checker.errors import CannotCheck
 from checker.history import read_history
+from checker.known import KnownFinding, read_known
 from checker.progress import Notify, Progress
 from checker.report import echo_verdict
 from checker.report.summary import summary_line
@@ -73,6 +74,7 @@ def run_command(
     keep: Keep = False,
     mutant: Mutants = None,
     checks: Annotated[bool, typer.Option("--check/--no-check", help="Check the run, or only record it.")] = True,
+    known: KnownFile = None,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
     is_strict: Strict = False,
@@ -140,7 +142,8 @@ def run_command(
         raise HarnessError(f"--out {out}: already exists; name a directory that does not exist")
     run_paths = RunPaths(out) if out else new_run(runs, f"{found.name}-{found.seed}")
     if checks:
-        exit_with(checked_run(loaded, found, run_paths, backend=backend, keep=keep), as_json, is_verbose, is_strict)
+        verdict = checked_run(loaded, found, run_paths, backend=backend, keep=keep, known=read_known(known))
+        exit_with(verdict, as_json, is_verbose, is_strict)
     with _running(loaded, found) as notify:
         report = run_interruptibly(record(loaded, found, run_paths, backend=backend, keep=keep, notify=notify))
     if as_json:
@@ -204,15 +207,18 @@ def checked_run(
     suite: Suite | None = None,
     backend: str | None = None,
     keep: bool = False,
+    known: Sequence[KnownFinding] = (),
 ) -> Verdict:
     """Run a scenario while showing progress, check the run, and return the verdict.
 
     `suite` replaces the system's own workloads and checkers. If `keep` is true, the nodes' disks stay in the run's
-    directory. Raises HarnessError if the run cannot be executed or a signal interrupts it.
+    directory. The findings in `known` do not refuse the run.
+
+    Raises HarnessError if the run cannot be executed or a signal interrupts it.
     """
     with _running(system, scenario) as notify:
         return run_interruptibly(
-            run(system, scenario, run_paths, suite=suite, backend=backend, keep=keep, notify=notify)
+            run(system, scenario, run_paths, suite=suite, backend=backend, keep=keep, notify=notify, known=known)
         )
 
 

@@ -110,7 +110,7 @@ def _rerun(run_paths: RunPaths, new_system: Callable[[], System], tries: int, bu
         rerun = rerunning.shrink_by_rerunning(run_paths, new_system, tries, budget_s, progress.notify)
     rerun.write(file)
     reduction = rerun.reduction
-    lines = [rerun.summary(), summary_line("anomaly", " or ".join(rerun.anomalies))]
+    lines = [rerun.summary(), summary_line("finding", str(rerun.identity))]
     for fault in reduction.scenario.faults:
         lines.append(summary_line("fault", f"{fault.nemesis} {fault.target} at {fault.at_s:g} s for {fault.for_s:g} s"))
     ending = (

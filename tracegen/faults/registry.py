@@ -68,6 +68,12 @@ def declaration(name: str) -> type[Nemesis[Any]]:
     return NEMESES.get(name, Nemesis)
 
 
+def preset_of(spec: FaultSpec) -> str:
+    """Return the name of the preset that narrows a fault's kind, such as "kill_all", or "" if there is none."""
+    own = Preset(spec.nemesis, spec.target if spec.target in ("all", "minority") else "random", spec.shape)
+    return next((name for name, preset in PRESETS.items() if preset == own and name != spec.nemesis), "")
+
+
 def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capability]:
     """Return the backend capability that each of a scenario's faults and features needs, by its name.
 
@@ -118,8 +124,8 @@ def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, s
         yield "shape", f"is {spec.shape!r}", f"that takes {NODES_FOR[spec.shape]} nodes or more"
     if spec.shape == "ring" and spec.target != "all":
         yield "target", f"is {spec.target!r}", 'a ring includes all nodes: use target = "all"'
-    if spec.target == "all" and not declaration(spec.nemesis).may_hit_all and spec.shape != "ring":
-        able = ", ".join(each.name for each in _ALL if each.may_hit_all)
+    if spec.target == "all" and not declaration(spec.nemesis).may_hit_all and not preset_of(spec):
+        able = ", ".join(each.name for each in _ALL if each.may_hit_all or Preset(each.name, "all") in PRESETS.values())
         yield "target", "is 'all'", f"only {able} can hit all; name a node or use random"
     if spec.drop_share + spec.double_share + spec.overtake_share + spec.alter_share > 1:
         yield "drop_share", "is too much", "the shares of the frames of a mangled link add up to 1 at most"

@@ -13,9 +13,12 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from checker import verify as in_process
 from checker.errors import CannotCheck
 from checker.history import check_history, find_model, read_history
+from checker.known import KnownFinding, tolerating
 from checker.report import write_reports
+from checker.session import Session
 from checker.verdict import TRACE, Check, Setup, Verdict, read_verdict, run_check
 from tracegen.core.calling import call
 from tracegen.core.errors import HarnessError, redacted
@@ -24,7 +27,7 @@ from tracegen.core.scenario import Scenario
 from tracegen.core.system import Generator, Node, System
 from tracegen.core.workload import Checker
 from tracegen.runner.logs import with_logs
-from tracegen.runner.report import read_report
+from tracegen.runner.report import read_faults, read_report
 
 TIMEOUT_S: Final = 900.0
 TLC_S: Final = 600
@@ -32,11 +35,13 @@ TLC_S: Final = 600
 STOP_S: Final = 10.0
 
 
-async def check(checkers: Sequence[Checker], run_paths: RunPaths, options: Mapping[str, str]) -> Verdict:
+async def check(
+    checkers: Sequence[Checker], run_paths: RunPaths, options: Mapping[str, str], known: Sequence[KnownFinding] = ()
+) -> Verdict:
     """Run the checkers on a recorded run, write the reports into its directory, and return the combined verdict.
 
     The verdict includes the problems in run.json. `options` are the system's options; their secrets are masked in
-    quoted log lines.
+    quoted log lines. The findings in `known` do not refuse the run.
     """
     start_s, report = time.monotonic(), read_report(run_paths)
     verdict, *others = [await checker(run_paths) for checker in checkers]
@@ -50,14 +55,18 @@ async def check(checkers: Sequence[Checker], run_paths: RunPaths, options: Mappi
     checks = [with_logs(each, run_paths, report.epoch_ms_at_zero_us, options) for each in verdict.checks]
     setup = Setup(report.command, report.options, report.seed, report.versions)
     verdict = replace(verdict, run=str(run_paths.root), checks=checks, setup=setup, stages=stages)
+    verdict = tolerating(verdict, known, read_faults(run_paths)) if known else verdict
     write_reports(verdict, run_paths.root)
     return verdict
 
 
-def plugin_checkers(system: System, generator: Generator, scenario: Scenario) -> list[Checker]:
+def plugin_checkers(
+    system: System, generator: Generator, scenario: Scenario, session: Session | None = None
+) -> list[Checker]:
     """Return a plug-in's checkers: one for its traces if it has a manifest, and one for the clients' history.
 
-    The history is checked by the scenario's model, or else by the generator's.
+    The history is checked by the scenario's model, or else by the generator's. With a `session`, the traces are
+    checked in this process, and their fields are not tried with other values. That is for making many runs.
 
     Raises:
         HarnessError: The model does not exist or cannot be loaded.
@@ -78,10 +87,10 @@ def plugin_checkers(system: System, generator: Generator, scenario: Scenario) ->
             about={"workload": generator.name},
         )
 
-    return [check_model] if system.manifest is None else [partial(_check_events, system), check_model]
+    return [check_model] if system.manifest is None else [partial(_check_events, system, session), check_model]
 
 
-async def _check_events(system: System, run_paths: RunPaths) -> Verdict:
+async def _check_events(system: System, session: Session | None, run_paths: RunPaths) -> Verdict:
     """Check what the nodes have traced or logged, in a view of the run that has only the traces."""
     view, manifest = RunPaths(run_paths.root / "spec"), str(system.folder / str(system.manifest))
     try:
@@ -95,7 +104,13 @@ async def _check_events(system: System, run_paths: RunPaths) -> Verdict:
         with view.run.open("xb") as described:
             fields = {"id": run_paths.root.name, "manifest": manifest, "traces_only": True}
             described.write(msgspec.json.encode(fields | {"history_checked_by": "the workload's model"}))
-        return await verify(view, "--manifest", manifest)
+        if session is None:
+            return await verify(view, "--manifest", manifest)
+        options = in_process.Options(Path(manifest), timeout_s=TLC_S, session=session, varies_fields=False)
+        try:
+            return await call(in_process.verify, view.root, options, timeout_s=TIMEOUT_S)
+        finally:
+            session.tool.stop()
     except HarnessError as error:
         return Verdict(checks=[Check(TRACE, reasons=[redacted(str(error), system.options)])])
 

@@ -15,7 +15,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from checker.known import KnownFinding
 from checker.progress import Notify
+from checker.session import Session
 from checker.verdict import Verdict
 from tracegen.clients.generators import chosen_generator
 from tracegen.clients.load import ClientWorkload
@@ -50,6 +52,7 @@ async def run(
     backend: str | None = None,
     keep: bool = False,
     notify: Notify = lambda _: None,
+    known: Sequence[KnownFinding] = (),
 ) -> Verdict:
     """Execute a scenario, check the run, write its reports into `run_paths`, and return the verdict.
 
@@ -60,6 +63,7 @@ async def run(
         backend: "process", "docker" or "sim". By default the plug-in decides.
         keep: Whether to keep the nodes' data directories after the run.
         notify: A function that receives lines of progress.
+        known: The findings that do not refuse the run.
 
     Raises:
         HarnessError: The run cannot begin, or a checker left no verdict.
@@ -68,11 +72,13 @@ async def run(
     with suppress(RunAborted):
         await record(system, scenario, run_paths, suite=suite, backend=backend, keep=keep, notify=notify)
     notify("checking")
-    return await check(suite.checkers, run_paths, system.options)
+    return await check(suite.checkers, run_paths, system.options, known)
 
 
-def suite_of(system: System, scenario: Scenario) -> Suite:
+def suite_of(system: System, scenario: Scenario, session: Session | None = None) -> Suite:
     """Return a scenario's workloads and checkers: `System.own_suite`, or else the plug-in's clients and a model.
+
+    `session` is passed to `plugin_checkers`.
 
     Raises:
         HarnessError: The workload or the model does not exist.
@@ -82,7 +88,7 @@ def suite_of(system: System, scenario: Scenario) -> Suite:
     generator = chosen_generator(system, scenario.clients.workload)
     return Suite(
         lambda context: [ClientWorkload(system, generator, scenario, context)],
-        plugin_checkers(system, generator, scenario),
+        plugin_checkers(system, generator, scenario, session),
     )
 
 

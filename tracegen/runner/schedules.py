@@ -28,7 +28,7 @@ from tracegen.core.workload import RunContext, Workload
 from tracegen.faults.inject import PluginFault, inject
 from tracegen.faults.membership import MembershipChange
 from tracegen.faults.overlap import may_overlap
-from tracegen.faults.registry import declaration
+from tracegen.faults.registry import declaration, preset_of
 from tracegen.faults.schedule import PlannedFault, as_injected, draw_spec, minority, plan, targets
 from tracegen.faults.timetable import ElasticTimetable, Timetable
 from tracegen.runner.report import OPERATIONS_MIN, OVERLAPPING_MIN, RunEvidence, reasons_against
@@ -114,7 +114,9 @@ class Schedule(ABC):
             own,
         )
         self.active.pop(fault.name, None)
-        context.faults.append(replace(injected, detail=redacted(injected.detail, system.options)))
+        context.faults.append(
+            replace(injected, preset=preset_of(fault.spec), detail=redacted(injected.detail, system.options))
+        )
         if injected.took_effect and isinstance(context.cluster, PluginCluster):
             self.injected.append(as_injected(fault, (injected.start_us - self._from_us) / 1e6, injected.held_s))
         if problem is not None and not system.exits_cleanly:

@@ -23,7 +23,6 @@ from tracegen.amberio.mutants.process import mutants_here
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search.seeds import run_case
-from tracegen.amberio.search.shrink.attempts import signatures
 from tracegen.amberio.search.shrink.shrinking import BUDGET_S, shrink
 from tracegen.amberio.search.tally import failure_lines
 from tracegen.amberio.targets.case import Case, RunResult, SequencePlan
@@ -139,7 +138,7 @@ def _with_fewer_faults(case: Case, scenario: AmberioScenario, result: RunResult)
             again = run_case(
                 replace(case, scenario=replace(scenario, faults=tuple(faults))), Path(runs), mutants_here()
             )
-        return not signatures(again.verdict).isdisjoint(signatures(result.verdict))
+        return not again.verdict.findings.keys().isdisjoint(result.verdict.findings)
 
     return replace(scenario, faults=ddmin(scenario.faults, still_fails))
 

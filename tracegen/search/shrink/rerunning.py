@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
+from checker.identity import Identity
 from checker.progress import Notify
 from checker.untrusted import replace_file, require_regular_files
 from checker.verdict import Verdict, read_verdict
@@ -32,14 +33,14 @@ class Rerun:
 
     Attributes:
         before: The original scenario, with the faults that took effect.
-        anomalies: The names of the anomalies in the original run.
+        identity: The finding that the shrunk scenario still shows.
         backend: The backend on which the runs were made.
         reduction: The shrunk scenario and its failure rate.
         example: A failing run of the shrunk scenario, or None if there is none.
     """
 
     before: Scenario
-    anomalies: tuple[str, ...]
+    identity: Identity
     backend: str
     reduction: Reduction
     example: RunPaths | None
@@ -65,7 +66,7 @@ class Rerun:
 
     def write(self, file: Path) -> None:
         """Write the shrunk scenario to a TOML file. Raise `HarnessError` if the file cannot be written."""
-        description = f"{self.summary()}: {', '.join(self.anomalies)}."
+        description = f"{self.summary()}: {self.identity}"
         scenario = replace(self.reduction.scenario, name=f"{self.before.name}-shrunk", description=description)
         try:
             replace_file(file, to_toml(scenario).encode())
@@ -74,11 +75,16 @@ class Rerun:
 
 
 def shrink_by_rerunning(
-    run_paths: RunPaths, new_system: Callable[[], System], tries: int, budget_s: float, notify: Notify = lambda _: None
+    run_paths: RunPaths,
+    new_system: Callable[[], System],
+    tries: int,
+    budget_s: float,
+    notify: Notify = lambda _: None,
+    finding: str = "",
 ) -> Rerun:
     """Reduce the faults and the duration of a failing run, by running smaller schedules on real nodes.
 
-    A new run counts as failing if it has an anomaly with the same name as one in the original run.
+    A new run counts as failing if it has a finding with the same identity, whatever else it has.
 
     Args:
         run_paths: The original run. New runs are made below its directory.
@@ -86,26 +92,41 @@ def shrink_by_rerunning(
         tries: The maximum number of runs for testing one schedule.
         budget_s: The approximate limit on the elapsed time.
         notify: Receives progress messages.
+        finding: A part of the identity of the finding to keep, or "" for the run's first finding.
 
     Raises:
         HarnessError: The original run has no anomaly, cannot be repeated, or does not fail when it is repeated.
     """
     scenario, backend = injected_schedule(new_system(), run_paths), read_report(run_paths).backend
-    wanted = _anomalies(_verdict(run_paths, new_system()))
-    if not wanted:
-        raise HarnessError(f"{run_paths.root}: nothing is wrong with this run; there is nothing to shrink")
+    wanted = chosen_finding(_verdict(run_paths, new_system()), finding, run_paths)
     runs, example = _Runs(run_paths, new_system, backend, wanted), None
     try:
         reduction = reduce_schedule(scenario, runs.fails, tries, budget_s, notify)
         if not reduction.original.failures:
             raise HarnessError(
-                f"{run_paths.root}: it does not reproduce: {reduction.original} runs had {' or '.join(wanted)} "
+                f"{run_paths.root}: it does not reproduce: {reduction.original} runs had `{wanted}` "
                 f"(the last {runs.last}); raise --tries and --seconds"
             )
         example = runs.failing_run(reduction.scenario)
         return Rerun(scenario, wanted, backend, reduction, example)
     finally:
         runs.delete_all_but(example)
+
+
+def chosen_finding(verdict: Verdict, text: str, run_paths: RunPaths) -> Identity:
+    """Return the identity of a run's finding that is `text`, or else the first that contains it. New ones come first.
+
+    Raises:
+        HarnessError: The run has no such finding.
+    """
+    found = [*verdict.findings, *(each.identity for each in verdict.known)]
+    if chosen := [each for each in found if text == str(each)] or [each for each in found if text in str(each)]:
+        return chosen[0]
+    if found:
+        raise HarnessError(f"--finding is {text!r}; use a part of one of: {'; '.join(map(str, found))}")
+    if verdict.reasons:
+        raise HarnessError(f"{run_paths.root} has no finding, because it could not be checked: {verdict.reasons[0]}")
+    raise HarnessError(f"{run_paths.root}: nothing is wrong with this run; there is nothing to shrink")
 
 
 def injected_schedule(system: System, run_paths: RunPaths) -> Scenario:
@@ -136,16 +157,10 @@ def _verdict(run_paths: RunPaths, system: System) -> Verdict:
         raise HarnessError(str(error)) from None
 
 
-def _anomalies(verdict: Verdict) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(name for check in verdict.required for name in check.anomaly_counts))
-
-
 class _Runs:
     """The trial runs of shrinking, below the original's directory. Only each schedule's last failing run is kept."""
 
-    def __init__(
-        self, original: RunPaths, new_system: Callable[[], System], backend: str, wanted: tuple[str, ...]
-    ) -> None:
+    def __init__(self, original: RunPaths, new_system: Callable[[], System], backend: str, wanted: Identity) -> None:
         self.last = ""
         """The outcome of the most recent run for a message, such as "was accepted", or "" before the first run."""
         self._original = original
@@ -159,7 +174,7 @@ class _Runs:
         run_paths = new_run(self._original.root, "shrunk")
         self._made.add(run_paths)
         verdict = run_interruptibly(self._run(scenario, run_paths))
-        if has_failed := verdict is not None and not set(self._wanted).isdisjoint(_anomalies(verdict)):
+        if has_failed := verdict is not None and self._wanted in verdict.findings:
             self._failed[to_toml(scenario)] = run_paths
         self.delete_all_but(*self._failed.values())
         return has_failed
@@ -181,6 +196,6 @@ class _Runs:
                 raise HarnessError(redacted(str(error), system.options)) from None
             self.last = "could not be made"
             return None
-        why = ", ".join(_anomalies(verdict) or verdict.reasons[:1])
+        why = ", ".join([*map(str, verdict.findings)] or verdict.reasons[:1])
         self.last = f"was {verdict.status}{f': {why}' if why else ''}"
         return verdict

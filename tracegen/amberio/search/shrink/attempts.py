@@ -5,7 +5,6 @@ seeds, and fails if it does with one of them. The seeds are always the same, so 
 result.
 """
 
-import re
 import shutil
 import tempfile
 from collections.abc import Sequence
@@ -14,34 +13,17 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from checker.verdict import RUN, Anomaly, Verdict, run_check
+from checker.identity import Identity
+from checker.verdict import RUN, Verdict, run_check
 from tracegen.amberio.cluster.checking import check_run, own_cpu_s
 from tracegen.amberio.scenarios.operations import WITH_BODY, Listed
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 
-Signature = tuple[str, str]
-"""A kind of failure: the name of the check that reports it, and the rule that is broken."""
-
 CHEAP_OPERATIONS: Final = 60
 SEEDS_MAX: Final = 8
 SEEDS_IF_COSTLY: Final = 2
-_DETAILS: Final = re.compile(r"\bn\d+\b|\d+|'[^']*'|\"[^\"]*\"")
-
-
-def signatures(verdict: Verdict) -> frozenset[Signature]:
-    """Return a (check, rule) pair for each kind of anomaly in a verdict, to compare the failures of two runs.
-
-    Numbers, node names and quoted text such as paths are removed from the rules.
-    """
-
-    def rule(check: str, anomaly: Anomaly) -> str:
-        if check == RUN:
-            return _DETAILS.sub("", anomaly.explanation)[:60]
-        return _DETAILS.sub("", anomaly.name.partition(": ")[0])
-
-    return frozenset((check.name, rule(check.name, each)) for check in verdict.checks for each in check.anomalies)
 
 
 class Attempts:
@@ -55,7 +37,7 @@ class Attempts:
         self._mutants = tuple(mutants)
         self._end_s = own_cpu_s() + budget_s
         self.root = Path(tempfile.mkdtemp(prefix="amberio-shrink-"))
-        self._same: frozenset[Signature] = frozenset()
+        self._same: frozenset[Identity] = frozenset()
         self._must_live = True
         self._seeds: list[int] = []
         self.runs = 0
@@ -73,11 +55,11 @@ class Attempts:
         return own_cpu_s() >= self._end_s
 
     def aim_at(self, verdict: Verdict, seed: int) -> None:
-        """Set the failure that candidate scenarios must reproduce, which is any kind of anomaly in `verdict`.
+        """Set the failure that candidate scenarios must reproduce, which is any of the findings of `verdict`.
 
         Candidates are tried with up to `SEEDS_MAX` consecutive seeds, starting with `seed`.
         """
-        self._same = signatures(verdict)
+        self._same = frozenset(verdict.findings)
         # the writes that test liveness are useful only if the run itself had the problem
         self._must_live = verdict.refused_by == (RUN,)
         self._seeds = list(range(seed, seed + SEEDS_MAX))
@@ -141,7 +123,7 @@ class Attempts:
         return bool(self._mutants and self.verdict(scenario, unmutated=True).anomalies)
 
     def _fails(self, scenario: AmberioScenario) -> bool:
-        return not self._same.isdisjoint(signatures(self.verdict(scenario)))
+        return not self._same.isdisjoint(self.verdict(scenario).findings)
 
 
 def _can_be_written(operations: Sequence[Listed]) -> bool:

@@ -19,7 +19,6 @@ from tracegen.amberio.scenarios.scenario import (
     OriginShape,
     SizeRange,
 )
-from tracegen.amberio.search.shrink.attempts import signatures
 from tracegen.amberio.search.shrink.passes import plainer_origin
 from tracegen.amberio.search.shrink.recorded import recorded
 from tracegen.amberio.search.shrink.shrinking import shrink, write
@@ -80,7 +79,7 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
     mutant: str, failing: Failing, tmp_path: Path
 ) -> None:
     run_paths = failing(mutant)
-    ways = signatures(check_run(run_paths)[0])
+    ways = set(check_run(run_paths)[0].findings)
     shrunk = shrink(run_paths)
     assert len(shrunk.scenario.operations) <= OPERATIONS_MAX
     assert len(shrunk.scenario.faults) <= FAULTS_MAX
@@ -93,7 +92,7 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
         simulate(small, small.seed, again, mutants=(mutant,))
         verdict, _ = check_run(again)
         assert verdict.anomalies[0] == shrunk.verdict.anomalies[0]
-        assert ways.intersection(signatures(verdict))
+        assert ways.intersection(verdict.findings)
     unmutated = RunPaths(tmp_path / "unmutated")
     simulate(small, small.seed, unmutated)
     assert check_run(unmutated)[0].anomalies == []
