@@ -36,7 +36,7 @@ from tracegen.core.cluster import (
     Upgrades,
     Wire,
 )
-from tracegen.core.errors import HarnessError, HitByAnotherFault, NoEffect
+from tracegen.core.errors import HarnessError, HitByAnotherFault, NoEffect, NotReady
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths, last_lines
 from tracegen.core.system import Address, Membership, Node, System
@@ -161,6 +161,7 @@ class RealCluster(PluginCluster):
 
     def retire(self, node: str) -> None:
         super().retire(node)
+        self.unready.discard(node)
         self.system.membership = replace(self.system.membership, in_service=self.nodes)
 
     def reinstate(self, node: str) -> None:
@@ -199,11 +200,19 @@ class RealCluster(PluginCluster):
             self._started.add(node)
             self._may_die.discard(node)
         try:
-            await self._until_ready(node)
+            await self.until_ready(node)
         except HarnessError as error:
             if node not in self.damaged or isinstance(error, HitByAnotherFault):
                 raise
             await self._give_up(node, str(error))
+
+    async def until_ready(self, node: str) -> None:
+        self.unready.discard(node)
+        try:
+            await self._poll_readiness(node)
+        except NotReady:
+            self.unready.add(node)
+            raise
 
     async def kill(self, node: str) -> int:
         return await self._signal(node, signal.SIGKILL)
@@ -395,7 +404,7 @@ class RealCluster(PluginCluster):
         code = self._runners[node].exit_code()
         return f"{node} ended by itself with exit code {code}{last_lines(self._paths.log(node))}"
 
-    async def _until_ready(self, name: str) -> None:
+    async def _poll_readiness(self, name: str) -> None:
         node, ready_s = self.system.cluster[name], self.system.ready_s
         end_s = time.monotonic() + ready_s
         reason = "its readiness check fails"
@@ -403,14 +412,14 @@ class RealCluster(PluginCluster):
             if name in self._may_die:
                 raise HitByAnotherFault(f"{name} was stopped during startup")
             if self.state(name) == "gone":
-                raise HarnessError(f"a node does not start, or does not stay in the foreground: {self._death(name)}")
+                raise NotReady(f"a node does not start, or does not stay in the foreground: {self._death(name)}")
             try:
                 if await call(self.system.is_ready, node, timeout_s=ready_s):
                     return
             except HarnessError as error:
                 reason = str(error)
             await asyncio.sleep(POLL_S)
-        raise HarnessError(f"{name} at {node.address} is not ready after {ready_s:g} s: {reason}{last_lines(node.log)}")
+        raise NotReady(f"{name} at {node.address} is not ready after {ready_s:g} s: {reason}{last_lines(node.log)}")
 
 
 class RemoteCluster(RealCluster):
@@ -423,7 +432,7 @@ class RemoteCluster(RealCluster):
         return {node: {self.system.ports[0]: self._address(node)} for node in self._names}
 
     async def start_node(self, node: str) -> None:
-        await self._until_ready(node)
+        await self.until_ready(node)
 
     def state(self, node: str) -> NodeState:
         return "running"

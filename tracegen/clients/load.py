@@ -15,9 +15,10 @@ from msgspec.structs import replace
 
 from checker.history import Operation
 from checker.report.summary import frequent_errors
-from tracegen.core.calling import call, describe, together
+from tracegen.core.calling import CALL_S, call, describe, together
 from tracegen.core.cluster import PluginCluster
 from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.recovery import RECOVERY_FACTOR, Recovery
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import Call, Client, ClientSession, Generator, Refused, System
 from tracegen.core.workload import LoadPhase, RunContext, Workload
@@ -47,6 +48,11 @@ class ClientWorkload(Workload):
         self.generator = generator
         self.seed = scenario.seed
         self.context = context
+        self.cluster = cast(PluginCluster, context.cluster)
+        self.working_nodes: set[str] = set()
+        """The nodes for whose clients some operation has succeeded."""
+        self.working_functions: set[str] = set()
+        """The functions that have succeeded at some node."""
         self.operations: dict[int | str, Operation] = {}
         """All operations so far, by id. Each is entered with an unknown outcome before it is sent."""
         self.keys: dict[str, None] = {}
@@ -56,7 +62,7 @@ class ClientWorkload(Workload):
         self._think_s = self._count / scenario.clients.rate_per_s
         self._loop = asyncio.get_running_loop()
         self._lock = threading.Lock()
-        self._is_over = self._is_closed = False
+        self.is_over = self._is_closed = False
 
     async def set_up(self) -> None:
         await call(self._session, "first", 0, self.generator.first, 0.0)
@@ -67,23 +73,26 @@ class ClientWorkload(Workload):
         try:
             while phase.is_load_extended() and not clients.done():
                 await asyncio.wait([clients], timeout=POLL_S)
-            self._is_over = True
+            self.is_over = True
             with suppress(TimeoutError):  # the operation of a client that hangs stays unknown
                 async with asyncio.timeout(STOP_S):
                     await clients
         finally:
-            self._is_over = True
+            self.is_over = True
             clients.cancel()
 
     async def until_recovered(self) -> None:
         await self.context.await_write(self.system.ready_s)
 
+    async def after_last_fault(self) -> None:
+        await self.until_recovered()
+
     async def final(self) -> list[str]:
-        cluster = cast(PluginCluster, self.context.cluster)
-        await cluster.repair()
+        cluster, timeout_s = self.cluster, CALL_S + RECOVERY_FACTOR * self.system.ready_s
+        await self.context.repair(self.system.ready_s)
         for number, node in enumerate(cluster.nodes):
             try:
-                await call(self._session, f"last{number + 1}", number, self.generator.last, 0.0)
+                await call(self._session, f"last{number + 1}", number, self.generator.last, 0.0, timeout_s=timeout_s)
             except HarnessError as error:
                 if node not in cluster.damaged or cluster.damaged.issuperset(cluster.nodes):
                     raise
@@ -127,7 +136,7 @@ class ClientWorkload(Workload):
         return lines
 
     def _steps(self, session: ClientSession) -> None:
-        while not self._is_over:
+        while not self.is_over:
             self.generator.step(session)
 
     def _session(self, name: str, number: int, script: Callable[[ClientSession], None], think_s: float) -> None:
@@ -178,15 +187,23 @@ class _Session:
         load.record(ended := replace(ended, return_us=self._now_us(), error=error))
         if ended.outcome == "unknown":
             self.disconnect()  # a late response must not be mistaken for that of the next operation
-        if ended.outcome != "ok":
+        if ended.outcome == "ok":
+            load.working_nodes.add(node)
+            load.working_functions.add(function)
+        else:
             time.sleep(BACK_OFF_S)
         return ended
 
     def insist(self, function: str, key: str = "", argument: Any = None, *, is_repeatable: bool = True) -> Operation:
-        end_s = time.monotonic() + self._load.system.ready_s
+        load, cluster = self._load, self._load.cluster
+        node = cluster.nodes[self._number % len(cluster.nodes)]
+        has_worked = node in load.working_nodes - cluster.damaged and function in load.working_functions
+        recovery = Recovery(load.system.ready_s, is_owed=has_worked and load.is_over and load.context.owes_recovery)
         while (ended := self.invoke(function, key, argument)).outcome != "ok":
-            if time.monotonic() > end_s or (ended.outcome == "unknown" and not is_repeatable):
+            if ended.outcome == "unknown" and not is_repeatable:
                 raise HarnessError(f"{ended.node} fails although no fault is active: {ended}")
+            recovery.check(f"{node} served no {function}", str(ended))
+        cluster.notes |= recovery.notes(node)
         return ended
 
     def disconnect(self) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from checker.signals import stop_signals
-from tracegen.core.errors import HarnessError
+from tracegen.core.errors import HarnessError, NotRecovered
 
 T = TypeVar("T")
 CALL_S: Final = 300.0
@@ -25,7 +25,7 @@ async def call(function: Callable[..., T], *arguments: object, timeout_s: float 
     time limit.
 
     Raises:
-        HarnessError: The function raised any exception, or did not return in time. The original type is not preserved.
+        HarnessError: The function raised any exception, or did not return in time. Only `NotRecovered` keeps its type.
     """
     name = getattr(function, "__name__", "the plug-in")
     result: Future[T] = Future()
@@ -34,6 +34,8 @@ async def call(function: Callable[..., T], *arguments: object, timeout_s: float 
     def work() -> None:
         try:
             result.set_result(function(*arguments))
+        except NotRecovered as error:
+            result.set_exception(error)
         except HarnessError as error:
             result.set_exception(HarnessError(str(error)))
         except BaseException as error:

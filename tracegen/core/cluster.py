@@ -373,7 +373,9 @@ class PluginCluster(Cluster):
         self.damaged: set[str] = set()
         """The nodes in whose files a fault has left corruption. They may refuse to run, or to answer."""
         self.notes: dict[str, None] = {}
-        """The verdict's notes about damaged nodes that failed to run or to answer, as an ordered set."""
+        """The verdict's notes about damaged nodes and late recoveries, as an ordered set."""
+        self.unready: set[str] = set()
+        """The nodes whose last start has failed, or has taken too long. `RunContext.repair` gives them more time."""
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -400,6 +402,9 @@ class PluginCluster(Cluster):
         for source, target in itertools.permutations(self.members, 2):
             if source in nodes or target in nodes:
                 self.wire(source, target).open()
+
+    async def until_ready(self, node: str) -> None:
+        """Wait for up to `System.ready_s` until a running node is ready. Raises `NotReady` if it is not."""
 
     async def repair(self, nodes: Collection[str] | None = None) -> None:
         """Resume the paused and start the stopped members among `nodes`, or among all members if it is None.

@@ -20,6 +20,14 @@ class HitByAnotherFault(HarnessError):
     """Another fault ended the node while it was restarting after this one. That fault will start it again."""
 
 
+class NotReady(HarnessError):
+    """A node has exited during its start, or was not ready in time."""
+
+
+class NotRecovered(HarnessError):
+    """A system that served before its faults does not serve after them. The run ends early, and is refused."""
+
+
 class RunAborted(HarnessError):
     """A run ended early, after its load had begun. Its directory is complete, and says that it is not adequate."""
 

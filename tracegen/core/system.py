@@ -173,7 +173,7 @@ class ClientSession(Protocol):
                 effect twice.
 
         Raises:
-            HarnessError: No attempt succeeded within `System.ready_s`, or an unknown outcome was not repeatable.
+            HarnessError: No attempt succeeded in time (see `System.ready_s`), or an unknown outcome was not repeatable.
         """
 
     def unique(self) -> int:
@@ -321,7 +321,11 @@ class System:
     stop_signal: signal.Signals = signal.SIGTERM
     """The signal that asks a node to stop gracefully."""
     ready_s: float = 60.0
-    """The time that a node may take to start, and that the system may take to serve clients after a fault."""
+    """The time that a node may take to start, and that the system may take to serve clients after a fault.
+
+    If a system has served before, and still does not after three times this long without a fault, its run is refused
+    with the anomaly "not-recovered". A recovery between the two times is only a note.
+    """
 
     exits_cleanly: bool = False
     """Whether nodes promise always to start, never to exit unasked, and to exit with 0 when asked to stop.

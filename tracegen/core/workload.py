@@ -8,12 +8,15 @@ from typing import Final, Protocol
 from checker.history import Fault
 from checker.progress import Notify
 from checker.verdict import Verdict
-from tracegen.core.cluster import Cluster, ExistingObject, PluginCluster
-from tracegen.core.errors import HarnessError
+from tracegen.core.cluster import Cluster, ExistingObject, PluginCluster, all_started
+from tracegen.core.errors import NotReady
 from tracegen.core.history import Recorder
+from tracegen.core.recovery import Recovery
 from tracegen.core.run_paths import RunPaths
 
 POLL_S: Final = 0.05
+RESTARTS_PER_READY_S: Final = 4
+"""The number of times within `System.ready_s` that a node is started again if it exits during its start."""
 
 
 @dataclass(frozen=True)
@@ -29,21 +32,51 @@ class RunContext:
     notify: Notify = lambda _: None
     faults: list[Fault] = field(default_factory=list)
 
-    async def await_write(self, timeout_s: float) -> None:
-        """Wait until one more write is acknowledged. Meanwhile, restart or resume real nodes that are not running.
+    @property
+    def owes_recovery(self) -> bool:
+        """Whether the system has acknowledged a write, has had a fault, and has a majority of undamaged nodes."""
+        damaged = self.cluster.damaged if isinstance(self.cluster, PluginCluster) else set()
+        has_majority = len(set(self.cluster.nodes) - damaged) > len(damaged)
+        return bool(self.recorder.writes_acknowledged and self.faults) and has_majority
+
+    async def repair(self, ready_s: float) -> None:
+        """Start or resume the real nodes that are not running, and wait until all are ready. No fault may be active.
 
         Raises:
-            HarnessError: No write was acknowledged within `timeout_s`, or a node does not start.
+            NotRecovered: A node does not become ready again (see `Recovery`).
+            HarnessError: A node cannot be started for another reason.
         """
-        clock = asyncio.get_running_loop().time
-        before, end_s = self.recorder.writes_acknowledged, clock() + timeout_s
+        cluster, recovery = self.cluster, Recovery(ready_s, is_owed=self.owes_recovery)
+        if not isinstance(cluster, PluginCluster):
+            return
+        late = set(cluster.unready)
+        while True:
+            try:
+                await cluster.repair()
+                await all_started(map(cluster.until_ready, sorted(cluster.unready)))
+                break
+            except NotReady as error:
+                late |= cluster.unready
+                recovery.check("a node did not start", str(error))
+                await asyncio.sleep(ready_s / RESTARTS_PER_READY_S)
+        for node in sorted(late):
+            cluster.notes[f"{node} recovered late: a start failed, or took longer than ready_s"] = None
+
+    async def await_write(self, ready_s: float) -> None:
+        """Wait until one more write is acknowledged, and `repair` the nodes meanwhile. No fault may be active.
+
+        Raises:
+            NotRecovered: The system does not serve again (see `Recovery`).
+            HarnessError: The system has never served, or a node cannot be started.
+        """
+        await self.repair(ready_s)
+        before, recovery = self.recorder.writes_acknowledged, Recovery(ready_s, is_owed=self.owes_recovery)
         while self.recorder.writes_acknowledged == before:
-            if clock() > end_s:
-                since = self.faults[-1].name if self.faults else "the start"
-                raise HarnessError(f"no write was acknowledged within {timeout_s:g} s after {since}")
+            recovery.check("no write was acknowledged", f"the last was {self.faults[-1].name}" if self.faults else "")
+            await self.repair(ready_s)
             await asyncio.sleep(POLL_S)
-            if isinstance(self.cluster, PluginCluster):
-                await self.cluster.repair()
+        if isinstance(self.cluster, PluginCluster):
+            self.cluster.notes |= recovery.notes("writes")
 
 
 class LoadPhase(Protocol):
@@ -85,6 +118,9 @@ class Workload:
 
         This is called only on real nodes, concurrently with `run`, and while no fault is active.
         """
+
+    async def after_last_fault(self) -> None:
+        """Wait for whatever must follow the last of a scenario's `[[faults]]` before the load may end."""
 
     def has_enough_load(self) -> bool:
         """Return whether the workload has done enough. On real nodes, the load is extended while this is false."""

@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from checker.identity import NOT_RECOVERED
 from checker.known import KnownFinding
 from checker.progress import Notify
 from checker.session import Session
@@ -23,7 +24,7 @@ from tracegen.clients.generators import chosen_generator
 from tracegen.clients.load import ClientWorkload
 from tracegen.core.calling import call, together
 from tracegen.core.cluster import Cluster, PluginCluster
-from tracegen.core.errors import HarnessError, RunAborted, redacted
+from tracegen.core.errors import HarnessError, NotRecovered, RunAborted, redacted
 from tracegen.core.history import Recorder, RunClock
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
@@ -39,6 +40,7 @@ from tracegen.runner.schedules import Schedule, schedule_of
 
 PROGRESS_EVERY_S: Final = 0.5
 VERSION_CHARACTERS: Final = 200
+ENDED_EARLY: Final = "the run ended when the system did not recover, so its final reads are incomplete"
 LOAD_GRACE_S: Final = 60.0
 """The time that operations in progress get to finish after the load ends, before the run is aborted."""
 
@@ -183,6 +185,7 @@ class _Execution:
         self._seconds: dict[str, float] = {}
         self._versions: dict[str, str] = {}
         self._load_from_us = 0
+        self._has_recovered = True
         self.aborted_by = ""
 
     async def all_stages(self) -> None:
@@ -205,6 +208,9 @@ class _Execution:
                     await self._load()
                 with self._stage("final", "the final checks"):
                     await self._finish()
+            except NotRecovered as error:
+                self._problems.append(f"{NOT_RECOVERED}: {error}")
+                self._has_recovered = False
             except HarnessError as error:
                 self.aborted_by = str(error)
         for fault in self._context.faults:
@@ -269,6 +275,8 @@ class _Execution:
         unchecked = [line for workload in self._workloads for line in workload.left_unchecked()]
         unchecked += self._schedule.left_unchecked()
         unchecked += self._cluster.notes if isinstance(self._cluster, PluginCluster) else ()
+        if not self._has_recovered:  # the finding explains whatever else the run has not done
+            inadequate, unchecked = [], [ENDED_EARLY, *inadequate, *unchecked]
         report = RunReport(
             id=self._context.paths.root.name,
             system=self._system.name,

@@ -119,10 +119,10 @@ class Schedule(ABC):
         )
         if injected.took_effect and isinstance(context.cluster, PluginCluster):
             self.injected.append(as_injected(fault, (injected.start_us - self._from_us) / 1e6, injected.held_s))
-        if problem is not None and not system.exits_cleanly:
-            raise HarnessError(problem)  # it has not promised that its nodes start
-        if problem is not None:
+        if problem is not None and system.exits_cleanly:
             self.problems.append(problem)
+        elif problem is not None and not (isinstance(context.cluster, PluginCluster) and context.cluster.unready):
+            raise HarnessError(problem)  # a node that is only not ready gets more time once all faults are healed
         return injected
 
     async def _until_recovered(self) -> None:
@@ -166,6 +166,10 @@ class PlannedSchedule(Schedule):
     async def end_load(self) -> float:
         for _ in self._planned:
             await self._healed.acquire()
+        if self._is_real_time and self._planned and not self._system.exits_cleanly:
+            await self._context.repair(self._system.ready_s)
+        for workload in self._workloads if self._planned else ():
+            await workload.after_last_fault()
         await self.timetable.end_load(self._scenario.duration_s)
         return max(0.0, -self.timetable.overdue_s(self._scenario.duration_s))
 
@@ -231,12 +235,12 @@ class RotatingSchedule(Schedule):
     async def _rotate(self) -> None:
         await self._until_recovered()
         for kind, overlap in self._turns():
-            await self._cluster.repair()
+            await self._context.repair(self._system.ready_s)
             self._turns_of[kind] += 1
             faults = await self._draw_turn(kind, overlap)
             self._has_overlapped |= len(faults) > 1
             await together(starmap(self._attempt, faults))
-            await self._cluster.repair()
+            await self._context.repair(self._system.ready_s)
             await self._until_recovered()
         self._is_done.set()
 
