@@ -380,7 +380,7 @@ class Replay:
             )
 
     def _violation(self, violated: str, place: int) -> tuple[str, str, str]:
-        """Return the fields of a `BrokenRule` after its position, for an invariant or property that TLC reports as violated."""
+        """Return the `rule`, `text` and `formula` of the `BrokenRule` for a violated invariant or property."""
         properties = tlc_config.names(self.driver.config, "PROPERTY")
         is_invariant = not properties or violated in tlc_config.names(self.driver.config, "INVARIANT")
         name = violated if is_invariant else self.driver.violated_property(violated)

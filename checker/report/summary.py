@@ -38,6 +38,7 @@ FAULTS_LISTED_MAX: Final = 6
 LABEL_COLUMNS: Final = 11
 OUTCOMES: Final[Mapping[Status, str]] = {"accepted": "held", "refused": "BROKEN", "unchecked": "not checked"}
 """The words for the status of one check. They differ from the verdict's, so that nobody confuses the two."""
+NO_NEW_FINDING: Final = "NO NEW FINDING"
 _STATUSES: Final[Mapping[Status, str]] = {"accepted": "accepted", "refused": "REFUSED", "unchecked": "unchecked"}
 _HEADINGS: Final = {"accepted": "ACCEPTED", "refused": "REFUSED", "unchecked": "COULD NOT CHECK"}
 _SUBJECTS: Final = {TRACE: "the nodes' traces", HISTORY: "the clients' history", RUN: "the run itself"}
@@ -139,7 +140,7 @@ def as_junit(verdict: Verdict) -> bytes:
 
 def heading(verdict: Verdict) -> str:
     """Return the words that begin a verdict's last line. A run with a known finding is never called accepted."""
-    return "NO NEW FINDING" if verdict.status == "accepted" and verdict.known else _HEADINGS[verdict.status]
+    return NO_NEW_FINDING if verdict.status == "accepted" and verdict.known else _HEADINGS[verdict.status]
 
 
 def known_line(known: KnownAnomalies) -> str:
@@ -147,28 +148,26 @@ def known_line(known: KnownAnomalies) -> str:
     return f"{known.identity} ({counted(known.count, 'time')}): {known.reason}"
 
 
-def known_clause(verdict: Verdict) -> str:
-    """Return how many known findings have matched and how much of the traces they hid, or "" if none has matched."""
-    if not verdict.known:
-        return ""
-    text = f"{counted(len(verdict.known), 'known finding')} matched"
-    if any(each.identity.action for each in verdict.known):
-        unchecked = sum(each.unchecked_events for each in verdict.known)
-        text += f", and left {unchecked:,} of {counted(verdict.events, 'event')} unchecked"
+def known_clause(known: Sequence[KnownAnomalies], events: int) -> str:
+    """Return how many known findings have matched and how many of all `events` they hid, or "" if none has matched."""
+    text = f"{counted(len(known), 'known finding')} matched" if known else ""
+    if any(each.identity.action for each in known):
+        text += f", and left {sum(each.unchecked_events for each in known):,} of {counted(events, 'event')} unchecked"
     return text
 
 
 def conclusion(verdict: Verdict) -> str:
     """Return the reason for a verdict's status in a few words, such as "3 anomalies in the nodes' traces"."""
-    if verdict.status == "accepted" and verdict.known:
-        return known_clause(verdict)
+    known = known_clause(verdict.known, verdict.events)
+    if verdict.status == "accepted" and known:
+        return known
     if verdict.status == "accepted" and verdict.recorded_status not in (None, "accepted"):
         return f"these checks passed, but the run's own {VERDICT_FILE} says {verdict.recorded_status}"
     if verdict.status == "accepted":
         return "every check passed" if verdict.required == verdict.checks else "every required check passed"
     subjects = _SUBJECTS | ({TRACE: "the logs"} if verdict.check(TRACE).is_of_logs else {})
     found = [f"{_found(verdict.check(name))} in {subjects.get(name, name)}" for name in verdict.refused_by]
-    return "; ".join(filter(None, (", ".join(found) or "there is no verdict on this run", known_clause(verdict))))
+    return "; ".join(filter(None, (", ".join(found) or "there is no verdict on this run", known)))
 
 
 def checked(verdict: Verdict) -> Iterator[str]:

@@ -98,6 +98,7 @@ class Amberio(System):
     manifest = spec_file(MANIFEST_NAME)
     probe_path = HEALTH
     exits_cleanly = True
+    search_strategy = "tracegen.amberio.search.exploration:strategy_for"
     ready_s = 120.0
     simulator: str | None = "tracegen.amberio.targets.simulator:simulate_system"
     program: Sequence[str] = (sys.executable, "-m", "impl.server")

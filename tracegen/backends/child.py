@@ -33,7 +33,10 @@ class Child:
         self._pipe, theirs = Pipe()
         command = f"{first}; from {__name__} import serve; serve({theirs.fileno()})"
         self._process = subprocess.Popen(
-            [sys.executable, "-c", command], stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()]
+            [sys.executable, "-c", command],
+            stdin=subprocess.DEVNULL,
+            pass_fds=[theirs.fileno()],
+            process_group=0,  # Ctrl-C is for the parent
         )
         theirs.close()
 
@@ -57,6 +60,10 @@ class Child:
     @property
     def is_alive(self) -> bool:
         return self._process.poll() is None
+
+    def send_signal(self, number: signal.Signals) -> None:
+        """Send a signal to the worker, unless it has ended. Any thread may call this during a call."""
+        self._process.send_signal(number)
 
     def end(self) -> str:
         """Close the pipe and wait for the worker to exit. Kill the worker if it takes longer than `END_S`.
@@ -95,7 +102,6 @@ def call_in_child(function: Callable[..., Any], *arguments: object, first: str =
 
 def serve(descriptor: int) -> None:
     """Run a worker's main loop: execute the calls that arrive on a pipe, until the parent closes its end."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent
     pipe: Connection[Any, Any] = Connection(descriptor)
     gc.freeze()
     while True:

@@ -65,13 +65,13 @@ async def spawn(
         raise HarnessError(f"cannot start {command[0]}: {error}") from error
 
 
-def die_with_parent() -> None:
-    """Ask the kernel to kill the calling process when the thread that started it ends, even by SIGKILL.
+def die_with_parent(number: signal.Signals = signal.SIGKILL) -> None:
+    """Ask the kernel to signal the calling process when the thread that started it ends, even by SIGKILL.
 
     Call this in the child, for example as `preexec_fn`. It has no effect on systems other than Linux.
     """
     if sys.platform == "linux":
-        _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+        _LIBC.prctl(_PR_SET_PDEATHSIG, number)
 
 
 def free_ports(count: int) -> list[int]:

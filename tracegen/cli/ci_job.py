@@ -18,6 +18,7 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.report import JUNIT_FILE, as_junit
+from checker.report.summary import NO_NEW_FINDING
 from checker.terminal import echo, printable
 from checker.untrusted import replace_file, require_no_link
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict, run_check
@@ -29,7 +30,7 @@ _VERDICTS: Final = {ACCEPTED: "accepted", REFUSED: "refused"}
 
 
 def run_job(command: str, reports: Path) -> int:
-    """Run a `checker verify`, `tracegen run` or `tracegen app` command line, and return the exit code for the CI job.
+    """Run a command line of `checker verify`, `tracegen run`, `search` or `app`, and return the CI job's exit code.
 
     The directory `reports` gets junit.xml and summary.md however the command ends. The exit code is the command's, but
     never 0 without a verdict. Raises OSError if the reports cannot be written, and CannotCheck if the path `reports`
@@ -52,6 +53,8 @@ def run_job(command: str, reports: Path) -> int:
     if not junit.exists():
         replace_file(junit, as_junit(Verdict(checks=[run_check((), [text])])))
         exit_code = exit_code or UNCHECKED
+    if exit_code == ACCEPTED and NO_NEW_FINDING in output.rstrip().rpartition("\n")[2]:
+        verdict = NO_NEW_FINDING.lower()
     summary = _markdown(verdict or "could not check", text)
     replace_file(reports / SUMMARY, summary.encode())
     if name := os.environ.get("GITHUB_STEP_SUMMARY"):
@@ -64,9 +67,9 @@ def _arguments(command: str, reports: Path) -> list[str]:
     match words := shlex.split(command):
         case ["checker", "verify", *_]:
             return [*words[:2], "--strict", *words[2:], f"--out={reports}"]
-        case ["tracegen", "run" | "app", *_]:
+        case ["tracegen", "run" | "search" | "app", *_]:
             return [*words[:2], "--strict", *words[2:], f"--runs={reports}"]
-    raise ValueError("it must begin with `checker verify`, `tracegen run` or `tracegen app`")
+    raise ValueError("it must begin with `checker verify`, `tracegen run`, `tracegen search` or `tracegen app`")
 
 
 def _execute(arguments: list[str]) -> tuple[int, str, str]:

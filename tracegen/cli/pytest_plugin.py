@@ -1,9 +1,10 @@
-"""A pytest plug-in whose fixture does what `tracegen app` does.
+"""A pytest plug-in whose fixtures do what `tracegen app` and `tracegen search` do.
 
-Every pytest process loads this module, so it imports the harness only for a test that uses the fixture.
+Every pytest process loads this module, so it imports the harness only for a test that uses a fixture.
 """
 
 import asyncio
+import warnings
 from collections.abc import Callable
 from os import PathLike
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 
 if TYPE_CHECKING:
     from checker.verdict import Verdict
+    from tracegen.search.report import SearchReport
 
 
 @pytest.fixture
@@ -42,3 +44,51 @@ def check_app(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Verdic
         return verdict
 
     return check
+
+
+@pytest.fixture
+def search_system(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "SearchReport"]:
+    """Provide a function that searches a system, and fails the test if there is a new finding or no verdict.
+
+    The function takes a plug-in's name or path, and `max_runs`. Its optional keywords are `seed` (default 1), `known`
+    (a file), `jobs`, `cluster`, `runs` (a directory), and the other fields of `SearchSpace`. It returns the
+    `SearchReport`. A known finding that has matched is a warning.
+
+        def test_no_new_finding(search_system):
+            search_system("tests/mine", max_runs=20, known="tests/mine/known.toml", options={"log": "wal"})
+    """
+    from checker.errors import CannotCheck
+    from checker.known import read_known
+    from checker.testing import warn_if_provisional
+    from tracegen.cli.options import CORES
+    from tracegen.core.errors import HarnessError
+    from tracegen.search.engine import INTERRUPTED, Limits, Search
+    from tracegen.search.strategy import SearchSpace
+
+    def search(
+        system: str | PathLike[str],
+        max_runs: int,
+        *,
+        seed: int = 1,
+        known: str | PathLike[str] | None = None,
+        jobs: int = CORES,
+        cluster: str | None = None,
+        runs: str | PathLike[str] | None = None,
+        **fields: Any,
+    ) -> "SearchReport":
+        try:
+            space = SearchSpace(str(system), seed, known=read_known(Path(known) if known else None), **fields)
+            directory = Path(runs or tmp_path_factory.mktemp("search"))
+            report = Search(space, directory, jobs=jobs, cluster=cluster).run(Limits(runs=max_runs))
+        except (HarnessError, CannotCheck) as error:
+            raise pytest.fail.Exception(f"could not check: {error}", pytrace=False) from None
+        if report.unfinished == INTERRUPTED:
+            raise KeyboardInterrupt
+        if report.status != "accepted":
+            pytest.fail(report.as_text(), pytrace=False)
+        if report.findings:
+            warnings.warn(report.as_text(), stacklevel=2)
+        warn_if_provisional(report.verdict())
+        return report
+
+    return search

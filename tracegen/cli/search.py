@@ -1,111 +1,177 @@
-"""`tracegen search`: tries fresh seeds of all targets for some minutes, and writes a test for each failure."""
+"""`tracegen search`: makes many different runs of a system, and groups those that fail by their findings."""
 
 import secrets
-import tempfile
-from collections.abc import Mapping
+from contextlib import nullcontext
 from math import inf
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
-from rich.table import Table
 
+from checker.cli.options import KnownFile, Strict
+from checker.known import read_known
 from checker.progress import Progress
-from checker.terminal import Terminal, echo_json
-from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
-from tracegen.amberio.mutants import catalogue
-from tracegen.amberio.search.budget import TargetTotals
-from tracegen.amberio.search.exploration import Exploration, Limits
-from tracegen.amberio.search.tally import failure_lines
-from tracegen.amberio.targets.table import TARGETS, find_target
-from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs
-from tracegen.core.errors import HarnessError
+from checker.scope import counted
+from checker.terminal import echo, echo_json
+from tracegen.cli.options import (
+    CORES,
+    FILES_HELP,
+    OVERLAP_HELP,
+    RUNS,
+    AsJson,
+    Jobs,
+    Mutants,
+    Options,
+    Runs,
+    SystemBackend,
+    SystemName,
+    parse_faults,
+    parse_options,
+)
+from tracegen.core.scenario import DURATION_S_MAX, OVERLAP_MAX
+from tracegen.search.drawing import OVERLAP, RUN_S
+from tracegen.search.engine import Limits, Search
+from tracegen.search.metrics import SearchMetrics
+from tracegen.search.report import SearchReport
+from tracegen.search.strategy import Outcome, SearchSpace
+from tracegen.systems.loading import DEFAULT
 
 FRESH_SEEDS: Final = range(10_000_000, 900_000_000)
-"""The range from which a search draws its first seed.
+"""The range from which a search draws its first seed. Tests use no seed in this range."""
+MINUTES: Final = 10.0
+_END, _DRAW = "When to stop", "What each run draws from"
 
-Tests use no seed in this range, and `tracegen sim --seeds` accepts all of them.
-"""
+
+def _option(panel: str | None, metavar: str, text: str, default: str | bool = False, **limits: Any) -> Any:
+    return typer.Option(metavar=metavar, help=text, show_default=default, rich_help_panel=panel, **limits)
+
+
+Minutes = Annotated[
+    float | None,
+    _option(
+        _END, "N", "Start no new run after this many minutes.", f"{MINUTES:g}, if no other limit is given", min=0.01
+    ),
+]
+CpuMinutes = Annotated[
+    float | None, _option(_END, "N", "Start no new run once the runs have used this many minutes of CPU.", min=0.01)
+]
+MaxRuns = Annotated[int | None, _option(_END, "N", "Draw this many runs, after the saved scenarios.", min=0)]
+FailFast = Annotated[
+    bool, typer.Option("--fail-fast", help="Start no new run after the first new finding.", rich_help_panel=_END)
+]
+FirstSeed = Annotated[
+    int | None,
+    _option(
+        _DRAW,
+        "N",
+        "Begin with this seed. Each further run takes the next.",
+        "a random one",
+        min=0,
+        max=FRESH_SEEDS.stop,
+    ),
+]
+Targets = Annotated[
+    list[str] | None,
+    _option(_DRAW, "NAME", "Search only this workload of the plug-in, or this target of `tracegen sim`.", "all"),
+]
+Faults = Annotated[
+    str | None, _option(_DRAW, "FAULT,...", "Draw from these faults.", "those that the plug-in declares")
+]
+Overlap = Annotated[int | None, _option(_DRAW, "N", OVERLAP_HELP, str(OVERLAP), min=1, max=OVERLAP_MAX)]
+Files = Annotated[str | None, _option(_DRAW, "GLOB", FILES_HELP, "the plug-in's data_files")]
+Seconds = Annotated[
+    float | None,
+    _option(
+        _DRAW, "N", "Keep up each run's load for at least this many seconds.", f"{RUN_S:g}", min=0, max=DURATION_S_MAX
+    ),
+]
+FaultSeconds = Annotated[
+    float | None,
+    _option(
+        _DRAW, "N", "Hold faults for about this long. Exceed the system's election timeout.", "2", min=0.1, max=600
+    ),
+]
+Shrink = Annotated[
+    bool | None,
+    typer.Option(help="Shrink the test of each new finding after the search.", show_default="only in the simulator"),
+]
+Tests = Annotated[
+    Path | None, _option(None, "DIR", "Write the test for each new finding into this directory.", "the search's own")
+]
+DaskAddress = Annotated[str | None, _option(None, "ADDRESS", "Make the runs on the Dask cluster of this scheduler.")]
+Metrics = Annotated[str, _option(None, "HOST:PORT", "Serve metrics for Prometheus at this address.")]
 
 
 def search_command(
-    minutes: Annotated[
-        float, typer.Option(min=0.01, max=7 * 24 * 60, metavar="N", help="Start no new run after this many minutes.")
-    ] = 10,
-    cpu_minutes: Annotated[
-        float | None,
-        typer.Option(min=0.01, metavar="N", help="Start no new run once the runs have used this many minutes of CPU."),
-    ] = None,
-    max_runs: Annotated[int | None, typer.Option(min=1, metavar="N", help="Stop after this many runs.")] = None,
-    fail_fast: Annotated[bool, typer.Option("--fail-fast", help="Stop after the first failure.")] = False,
-    shrink: Annotated[bool, typer.Option(help="Reduce each failure to a small test.")] = True,
-    seed: Annotated[
-        int | None,
-        typer.Option(
-            min=0, max=FRESH_SEEDS.stop, metavar="N", help="Begin with this seed.", show_default="a random one"
-        ),
-    ] = None,
-    target: Annotated[
-        list[str] | None,
-        typer.Option(metavar="NAME", help="Search only this target of `tracegen sim --list`.", show_default="all"),
-    ] = None,
-    tests: Annotated[
-        Path, typer.Option(metavar="DIR", help="Write the test for each failure into this directory.")
-    ] = RUNS / "search",
-    runs: Runs = RUNS / "search",
+    system: SystemName = None,
+    options: Options = None,
+    backend: SystemBackend = None,
+    known: KnownFile = None,
+    shrink: Shrink = None,
+    tests: Tests = None,
+    runs: Runs = RUNS,
     mutant: Mutants = None,
     jobs: Jobs = None,
+    cluster: DaskAddress = None,
+    metrics: Metrics = "",
     as_json: AsJson = False,
+    is_strict: Strict = False,
+    minutes: Minutes = None,
+    cpu_minutes: CpuMinutes = None,
+    max_runs: MaxRuns = None,
+    fail_fast: FailFast = False,
+    seed: FirstSeed = None,
+    target: Targets = None,
+    faults: Faults = None,
+    overlap: Overlap = None,
+    files: Files = None,
+    seconds: Seconds = None,
+    fault_seconds: FaultSeconds = None,
 ) -> None:
-    """Try fresh seeds, and write a test for each failure.
+    """Search a system for bugs, with many different runs.
 
-    Runs that cover something new are varied, and their targets get more of the time. Each failure is shrunk, and
-    written as a small pytest module that fails until the bug is fixed. Shrinking the last failure can take a few
-    minutes beyond --minutes.
+    The scenarios in the plug-in's folder `scenarios` run first. Each further run draws a workload, a few kinds of
+    fault, trace events at which to inject them, and values for the plug-in's variable options. The search groups the
+    failing runs by finding, writes a scenario for each, and reports the actions of the spec that no run has reached.
 
-    Example: tracegen search --minutes 30
+    To gate merges, give --seed and --max-runs. --minutes is for nightly jobs. Ctrl-C keeps the findings so far.
+
+    Without --system, Amberio is searched in its simulator, and each finding becomes a small pytest module.
+
+    Example: tracegen search --system pysyncobj --minutes 10
+             tracegen search --system mine --seed 1 --max-runs 20 --known mine/known.toml
              tracegen search --cpu-minutes 5 --fail-fast --no-shrink --mutant my.diff
     """
-    for name in target or ():
-        find_target(name)
-    catalogue.changes_of(mutant or ())
-    for directory in (tests, runs):
-        _require_writable(directory)
-    first_seed = secrets.choice(FRESH_SEEDS) if seed is None else seed
-    console = Terminal(stderr=as_json, markup=False)
-    console.print(f"The first seed is {first_seed}.")
-    search, written = Exploration(target or list(TARGETS), first_seed, runs, tests, mutant or (), shrinks=shrink), []
-    limits = Limits(60 * minutes, 60 * (cpu_minutes or inf), max_runs or inf, 1 if fail_fast else inf)
-    with Progress("search") as progress:
-        for count, run in enumerate(search.results(limits, jobs or CORES), start=1):
-            if run.test:
-                written.append(str(run.test))
-                test = f"    The test is {run.test}{run.note and f'; {run.note}'}"
-                console.print("\n".join([*failure_lines(run.result), test]), soft_wrap=True)
-            progress.notify(f"{count} runs, {len(written)} failures")
-    errors = [f"{name} could not be run: {totals.error}" for name, totals in search.totals.items() if totals.error]
-    console.print(_table(search.totals))
-    total = sum(totals.runs for totals in search.totals.values())
-    cpu_s = sum(totals.cpu_s for totals in search.totals.values())
-    summary = f"{len(written)} of {total} runs failed, in {cpu_s:.0f} CPU-seconds. The first seed was {first_seed}."
-    console.print("\n".join([*errors, summary]))
+    space = SearchSpace(
+        system=system or DEFAULT,
+        seed=secrets.choice(FRESH_SEEDS) if seed is None else seed,
+        options=parse_options(options, mutant),
+        backend=backend,
+        targets=target or (),
+        faults=parse_faults(faults),
+        overlap=overlap,
+        files=files,
+        seconds=seconds,
+        fault_seconds=fault_seconds,
+        known=read_known(known),
+    )
+    minutes = minutes or (MINUTES if cpu_minutes is None and max_runs is None else inf)
+    limits = Limits(60 * minutes, 60 * (cpu_minutes or inf), max_runs, 1 if fail_fast else inf)
+    report = _with_progress(Search(space, runs, tests, jobs or CORES, cluster), limits, shrink, metrics)
     if as_json:
-        echo_json({"first_seed": first_seed, "targets": search.totals, "tests": written})
-    raise typer.Exit(REFUSED if written else UNCHECKED if errors or not total else ACCEPTED)
+        echo_json(report)
+    else:
+        echo(report.as_text())
+    raise typer.Exit(report.scope.exit_code(report.verdict().exit_code, is_strict))
 
 
-def _require_writable(directory: Path) -> None:
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-        tempfile.TemporaryFile(dir=directory).close()
-    except OSError as error:
-        raise HarnessError(f"{directory} cannot be written: {error.strerror}; name another directory") from None
+def _with_progress(search: Search, limits: Limits, shrinks: bool | None, metrics_address: str) -> SearchReport:
+    metrics, report = SearchMetrics(), search.report
+    echo(f"The first seed is {report.first_seed}.", err=True)
+    with metrics.served(metrics_address) if metrics_address else nullcontext(), Progress("search") as progress:
 
+        def observe(outcome: Outcome, seconds: float) -> None:
+            metrics.count(outcome, seconds)
+            progress.notify(f"{counted(report.runs, 'run')}, {counted(len(report.new_findings), 'new finding')}")
 
-def _table(totals: Mapping[str, TargetTotals]) -> Table:
-    table = Table("target", box=None, pad_edge=False)
-    for title in ("runs", "failures", "CPU-seconds", "new coverage"):
-        table.add_column(title, justify="right")
-    for name, own in totals.items():
-        table.add_row(name, str(own.runs), str(own.failures), f"{own.cpu_s:.0f}", f"{own.coverage:.0f}")
-    return table
+        return search.run(limits, shrinks, lambda line: echo(line, err=True), observe)

@@ -293,6 +293,11 @@ class System:
     """The files that `bit_flip`, `truncate` and `rollback` choose from: glob patterns relative to `Node.data`."""
     options: Mapping[str, str] = {}
     """The plug-in's settings with their defaults. On an instance, `--set NAME=VALUE` has been applied."""
+    variable_options: Mapping[str, Sequence[str]] = {}
+    """The values among which `tracegen search` draws some of the `options` for each run, unless `--set` fixes them.
+
+    List small sizes and short intervals beside the defaults, so that a short run reaches what takes hours otherwise.
+    """
     manifest: str | Path | None = None
     """The path, relative to the plug-in, of a manifest that maps the nodes' events to a TLA+ specification.
 
@@ -337,6 +342,11 @@ class System:
 
     If it is set, nodes must reach their peers through `Node.routes`.
     """
+    search_strategy: str | None = None
+    """The "module:function" that takes (system, `SearchSpace`) and returns the `Strategy` of `tracegen search`.
+
+    By default, the search draws its runs from `workloads`, `faults`, `variable_options` and the manifest's events.
+    """
     simulator: str | None = None
     """The "module:function" that runs a scenario on the backend "sim", or None if there is no simulator.
 
@@ -377,7 +387,10 @@ class System:
 
     @property
     def scenarios(self) -> Path:
-        """The directory, which need not exist, below which the plug-in's saved scenarios are found by name."""
+        """The directory, which need not exist, below which the plug-in's saved scenarios are found by name.
+
+        `tracegen search` runs all of them before it draws any.
+        """
         return self.folder / "scenarios"
 
     def prepare(self, node: Node) -> None:

@@ -1,1 +1,4 @@
-"""Searches over many runs: for failing seeds, for runs that catch mutants, for small reproductions, and soak tests."""
+"""Work that takes many runs of any system: searching for bugs, and repeating and shrinking the runs that fail.
+
+Begin with `engine.py`. A `strategy` decides what to run, `workers` run it, and `report` sums up the results.
+"""

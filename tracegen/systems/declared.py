@@ -63,6 +63,7 @@ class Attributes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     faults: tuple[str, ...] | None = None
     data_files: tuple[str, ...] | None = None
     options: dict[str, str] | None = None
+    variable_options: dict[str, tuple[str, ...]] | None = None
     manifest: str | None = None
     image: str | None = None
     fixed_ports: dict[str, int] | None = None

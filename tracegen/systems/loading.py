@@ -191,6 +191,11 @@ def _validate(system: System) -> None:
         value = getattr(system, attribute)
         if isinstance(value, str) or (not value and attribute in ("nodes", "ports", "data_files")):
             raise HarnessError(f"{system.name}: {attribute} is {value!r}; use a list of names")
+    for option, values in system.variable_options.items():
+        if option not in system.options:
+            raise HarnessError(f"{system.name}: variable_options has {option!r}; give it a default in `options`, too")
+        if not isinstance(values, list | tuple) or not values or not all(isinstance(each, str) for each in values):
+            raise HarnessError(f"{system.name}: variable_options has {values!r} for {option}; use a list of strings")
     for pattern in system.data_files:
         if not is_data_glob(pattern):
             raise HarnessError(f"{system.name}: data_files has {pattern!r}; {GLOB_REMEDY}")

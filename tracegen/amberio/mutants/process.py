@@ -61,4 +61,9 @@ def call_with(mutants: Sequence[str], function: Callable[..., Any], *arguments: 
     Raises:
         ChildDied: The worker ended during the call.
     """
-    return call_in_child(function, *arguments, first=f"from {__name__} import begin; begin({list(mutants)!r})")
+    return call_in_child(function, *arguments, first=first_line(mutants))
+
+
+def first_line(mutants: Sequence[str]) -> str:
+    """Return the line of Python with which a worker process must begin, to have exactly these mutants."""
+    return f"from {__name__} import begin; begin({list(mutants)!r})"

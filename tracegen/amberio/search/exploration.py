@@ -1,27 +1,32 @@
-"""Runs cases of many targets until a limit is reached, and writes a regression test for each failure.
+"""The search of Amberio in the simulator, which runs cases of many targets and writes a pytest module for each finding.
 
-`budget.py` chooses the target of the next run, and `guidance.py` its case. Each job keeps one process for the whole
-search, so the server is imported and TLC is started only once for each job.
+`budget.py` chooses the target of the next run, and `guidance.py` its case.
 """
 
 import signal
-import time
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from math import inf
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from tracegen.amberio.mutants.process import call_with
-from tracegen.amberio.search.budget import TargetTotals, next_target
+from checker.identity import Identity
+from checker.verdict import Verdict, run_check
+from tracegen.amberio.mutants.catalogue import changes_of
+from tracegen.amberio.mutants.process import first_line, mutants_here
+from tracegen.amberio.search.budget import USUAL_RUN_S, TargetTotals, next_target
+from tracegen.amberio.search.crossing import CrossedScenarios, DrawnRotations
 from tracegen.amberio.search.guidance import Guide
 from tracegen.amberio.search.regression import shrunk_source, write_test
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.targets.case import Case, RunResult
+from tracegen.amberio.targets.table import TARGETS, find_target
 from tracegen.backends.child import ChildDied
 from tracegen.core.errors import HarnessError
+from tracegen.core.system import System
+from tracegen.search.strategy import Outcome, SearchSpace, Strategy
+from tracegen.search.workers import Job
 
 CALL_S_MAX: Final = 900
 """The time limit for one run, or for shrinking one run, after which its worker process is ended."""
@@ -29,116 +34,84 @@ CALL_S_MAX: Final = 900
 Result = TypeVar("Result")
 
 
-class Limits(NamedTuple):
-    """The limits of a search, which begins no new run once it has reached any of them.
+def strategy_for(system: System, space: SearchSpace) -> Strategy:
+    """Return Amberio's strategy for a search: the simulator, unless the options ask for real nodes."""
+    if space.sets_rotation or system.name != "amberio":
+        return DrawnRotations(system, space)
+    return Exploration(space) if space.backend in (None, "sim") else CrossedScenarios(system, space)
 
-    `seconds` is elapsed time. `cpu_s` is the CPU time of the runs, without the time for shrinking failures.
+
+class Exploration(Strategy):
+    """A coverage-guided choice of cases from several simulator targets.
+
+    The constructor raises `HarnessError` if a target or a mutant does not exist, or if an option does not apply.
     """
 
-    seconds: float = inf
-    cpu_s: float = inf
-    runs: float = inf
-    failures: float = inf
+    shrinks = True
+
+    def __init__(self, space: SearchSpace) -> None:
+        if space.known or space.options.keys() - {"mutant"}:
+            raise HarnessError("--known and --set do not apply to Amberio's simulator; use --backend process")
+        mutants = space.options.get("mutant", "").splitlines()
+        changes_of(mutants)
+        for name in space.targets:
+            find_target(name)
+        self.first = first_line(mutants)
+        self._totals = {target: TargetTotals() for target in space.targets or TARGETS}
+        self._guide = Guide(space.seed)
+        self._running: dict[str, Case] = {}
+        self._failed: dict[str, tuple[Case, RunResult]] = {}
+        self._shrunk: set[str] = set()
+
+    def drawn_jobs(self) -> Iterator[Job[RunResult]]:
+        while target := next_target(self._totals, [case.target for case in self._running.values()]):
+            case = self._guide.next_case(target)
+            self._running[case.name] = case
+            yield Job(case.name, partial(_run, case))
+
+    def outcome(self, name: str, result: RunResult | HarnessError) -> Outcome:
+        case = self._running.pop(name)
+        totals = self._totals[case.target]
+        if isinstance(result, ChildDied):
+            finding = f"the run crashed its process, or did not end within {CALL_S_MAX} s: {result}"
+            result = replace(RunResult.of([finding]), case=name, seed=case.seed, cpu_s=USUAL_RUN_S)
+            self._shrunk.add(name)  # the shrinker would crash or hang, too
+        elif isinstance(result, HarnessError):
+            totals.error = f"{case.target} could not be run: {result}"
+            return Outcome(name, Verdict(checks=[run_check((), [totals.error])]))
+        totals.add(result.cpu_s, self._guide.report(case, result), has_failed=bool(result.found))
+        if result.found:
+            self._failed[name] = case, result
+        return Outcome(name, result.verdict, result.effective, result.cpu_s, may_be_inadequate=True)
+
+    def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:
+        return write_test(*self._failed[run.name], directory)
+
+    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[str] | None:
+        if run.name in self._shrunk:  # all findings of a run share one test
+            return None
+        self._shrunk.add(run.name)
+        return Job(run.name, partial(_shrink, *self._failed[run.name], test.parent))
+
+    def details(self) -> dict[str, dict[str, float]]:
+        return {
+            name: {"runs": own.runs, "failures": own.failures, "CPU-seconds": own.cpu_s, "new coverage": own.coverage}
+            for name, own in self._totals.items()
+        }
 
 
-class ExploredRun(NamedTuple):
-    """The result of one run of a search.
-
-    If the run failed, `test` is the file of its generated regression test. `note` explains that the test was not
-    shrunk, and is otherwise "".
-    """
-
-    result: RunResult
-    test: Path | None = None
-    note: str = ""
+def _run(case: Case, runs: Path) -> RunResult:
+    return _with_alarm(run_case, case, runs, mutants_here())
 
 
-class Exploration:
-    """A coverage-guided search for bugs in several simulator targets, which writes a test for each failure.
-
-    Args:
-        targets: The names of the targets.
-        first_seed: The seed of the first run of each target.
-        runs: The directory below which failing runs are kept.
-        tests: An existing directory for the regression tests.
-        mutants: The deliberate bugs to apply in every run.
-        shrinks: Whether to reduce each failure to a small test.
-    """
-
-    def __init__(
-        self,
-        targets: Sequence[str],
-        first_seed: int,
-        runs: Path,
-        tests: Path,
-        mutants: Sequence[str] = (),
-        *,
-        shrinks: bool = True,
-    ) -> None:
-        self.totals = {target: TargetTotals() for target in targets}
-        self._guide = Guide(first_seed)
-        self._shrinks = shrinks
-        self._runs = runs
-        self._tests = tests
-        self._mutants = tuple(mutants)
-
-    def results(self, limits: Limits, jobs: int) -> Iterator[ExploredRun]:
-        """Run the search with up to `jobs` parallel runs, and yield each result as its run ends.
-
-        Runs that have begun are finished even if a limit is reached in the meantime.
-        """
-        end_s = time.monotonic() + limits.seconds
-        running: dict[Future[ExploredRun], Case] = {}
-        with ThreadPoolExecutor(jobs) as pool:
-            while True:
-                while len(running) < jobs and time.monotonic() < end_s and self._is_within(limits, len(running)):
-                    if (target := next_target(self.totals, [case.target for case in running.values()])) is None:
-                        break
-                    case = self._guide.next_case(target)
-                    running[pool.submit(self._explore, case)] = case
-                if not running:
-                    return
-                for finished in wait(running, return_when=FIRST_COMPLETED).done:
-                    yield from self._count(finished, running.pop(finished))
-
-    def _is_within(self, limits: Limits, running: int) -> bool:
-        totals = self.totals.values()
-        return (
-            sum(each.runs for each in totals) + running < limits.runs
-            and sum(each.cpu_s for each in totals) < limits.cpu_s
-            and sum(each.failures for each in totals) < limits.failures
-        )
-
-    def _count(self, finished: Future[ExploredRun], case: Case) -> Iterator[ExploredRun]:
-        totals = self.totals[case.target]
-        try:
-            run = finished.result()
-        except HarnessError as error:
-            totals.error = str(error)
-        else:
-            totals.add(run.result.cpu_s, self._guide.report(case, run.result), has_failed=bool(run.result.found))
-            yield run
-
-    def _explore(self, case: Case) -> ExploredRun:
-        began_s = time.monotonic()
-        try:
-            result: RunResult = call_with(self._mutants, _with_alarm, run_case, case, self._runs, self._mutants)
-        except ChildDied as error:
-            finding = f"the run crashed its process, or did not end within {CALL_S_MAX} s: {error}"
-            result = replace(RunResult.of([finding]), case=case.name, seed=case.seed, cpu_s=time.monotonic() - began_s)
-            return ExploredRun(result, write_test(case, result, self._tests), "it repeats the whole run")
-        if not result.found:
-            return ExploredRun(result)
-        test = write_test(case, result, self._tests)  # now, in case the search is stopped while it shrinks
-        if not self._shrinks:
-            return ExploredRun(result, test, "it repeats the whole run")
-        try:
-            source = call_with(self._mutants, _with_alarm, shrunk_source, case, result)
-        except Exception as error:  # a bug of the shrinker must not lose the failure, or end the search
-            return ExploredRun(result, test, f"it repeats the whole run, because shrinking failed: {error!r}")
-        return ExploredRun(
-            result, write_test(case, result, self._tests, source), "" if source else "it repeats the whole run"
-        )
+def _shrink(case: Case, result: RunResult, tests: Path, runs: Path) -> str:
+    result = replace(result, kept=result.kept and str(runs / case.name))  # it may have run on another machine
+    try:
+        source = _with_alarm(shrunk_source, case, result)
+    except Exception as error:  # a bug of the shrinker must not lose the finding
+        raise HarnessError(repr(error)) from None
+    write_test(case, result, tests, source)
+    return "the test is shrunk" if source else "the test repeats the whole run"
 
 
 def _with_alarm(function: Callable[..., Result], *arguments: object) -> Result:

@@ -5,36 +5,30 @@ workers store nothing, and the same case gives the same run.
 """
 
 import gc
-import io
 import shutil
 import tempfile
 import traceback
-import zipfile
-from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from collections.abc import Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
-from checker.dask_cluster import DaskCluster, RemoteCall, connect
-from checker.errors import CannotCheck
 from tracegen.amberio.cluster.checking import HARNESS, own_cpu_s
-from tracegen.amberio.mutants.process import call_with, mutants_here
+from tracegen.amberio.mutants.process import call_with, first_line, mutants_here
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import find_target
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
+from tracegen.search.workers import Job, Workers
 
 CHUNK_CASES: Final = 10
 """The maximum number of cases that a process runs before it reports them."""
 CHUNKS_MIN: Final = 4
 """The minimum number of chunks into which cases are split if possible, so that a few cases still run in parallel."""
-SAME_EVERYWHERE: Final = ("impl", "tracegen", "checker")
-"""The packages that determine a result; their versions must match on all machines."""
 
 Chunk = Sequence[Case]
 """A batch of cases that one worker process runs before it reports their results."""
@@ -92,45 +86,19 @@ class SeedSearch:
 
     def results(self, cases: Sequence[Case]) -> Iterator[RunResult]:
         """Run all cases, and yield their results in no particular order. Raises HarnessError if workers fail."""
-        if self.cluster is not None:
-            try:
-                with connect(self.cluster, SAME_EVERYWHERE) as cluster:
-                    yield from self._on_cluster(cluster, _chunks(cases))
-            except CannotCheck as error:
-                raise HarnessError(str(error)) from error
-        elif self.jobs == 1:
+        if self.cluster is None and self.jobs == 1:
             yield from (run_case(case, self.runs, self.mutants, keep=self.keep_all) for case in cases)
-        else:
-            with ThreadPoolExecutor(self.jobs) as pool:
-                yield from self._in_processes(pool, _chunks(cases))
-
-    def _in_processes(self, pool: ThreadPoolExecutor, chunks: Iterator[Chunk]) -> Iterator[RunResult]:
-        running: set[Future[list[RunResult]]] = set()
-        while True:
-            for chunk in islice(chunks, self.jobs - len(running)):
-                running.add(
-                    pool.submit(call_with, self.mutants, _run_chunk, chunk, self.runs, self.mutants, self.keep_all)
-                )
-            if not running:
-                return
-            done, running = wait(running, return_when=FIRST_COMPLETED)
-            for finished in done:
-                yield from finished.result()
-
-    def _on_cluster(self, cluster: DaskCluster, chunks: Iterable[Chunk]) -> Iterator[RunResult]:
-        calls = (
-            RemoteCall(
-                f"{chunk[0].name} to {chunk[-1].name}",
-                call_with,
-                (self.mutants, _run_packed, chunk, self.mutants, self.keep_all),
-            )
-            for chunk in chunks
+            return
+        workers = Workers(self.runs, self.jobs, self.cluster, first_line(self.mutants))
+        jobs = (
+            Job(f"{each[0].name} to {each[-1].name}", partial(_run_chunk, each, self.keep_all))
+            for each in _chunks(cases)
         )
-        for results, origin in cluster.each(calls):
-            here = [replace(each, kept=each.kept and str(_vacated(self.runs / each.case))) for each in results]
-            with zipfile.ZipFile(io.BytesIO(origin)) as packed:
-                packed.extractall(self.runs)
-            yield from here
+        with closing(workers.results(jobs)) as finished:
+            for _, results in finished:
+                if isinstance(results, HarnessError):
+                    raise results
+                yield from (replace(each, kept=each.kept and str(self.runs / each.case)) for each in results)
 
 
 def _chunks(cases: Sequence[Case]) -> Iterator[Chunk]:
@@ -138,19 +106,8 @@ def _chunks(cases: Sequence[Case]) -> Iterator[Chunk]:
     return (cases[at : at + size] for at in range(0, len(cases), size))
 
 
-def _run_chunk(chunk: Chunk, runs: Path, mutants: Sequence[str], keep: bool) -> list[RunResult]:
-    return [run_case(case, runs, mutants, keep=keep) for case in chunk]
-
-
-def _run_packed(chunk: Chunk, mutants: Sequence[str], keep: bool) -> tuple[list[RunResult], bytes]:
-    """Run cases on a Dask worker, and return their results and a ZIP archive of the run directories to keep."""
-    origin = io.BytesIO()
-    with tempfile.TemporaryDirectory(prefix="amberio-kept-", dir=IN_MEMORY) as runs:
-        results = _run_chunk(chunk, Path(runs), mutants, keep)
-        with zipfile.ZipFile(origin, "w", zipfile.ZIP_DEFLATED) as packed:
-            for path in sorted(Path(runs).rglob("*")):
-                packed.write(path, path.relative_to(runs))
-    return results, origin.getvalue()
+def _run_chunk(chunk: Chunk, keep: bool, runs: Path) -> list[RunResult]:
+    return [run_case(case, runs, mutants_here(), keep=keep) for case in chunk]
 
 
 def _vacated(directory: Path) -> Path:

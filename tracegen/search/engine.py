@@ -1,0 +1,175 @@
+"""The search for bugs: it runs a strategy's jobs until a limit is reached, and groups the runs by their findings.
+
+Each finding is on disk, with its run and a regression test, as soon as it is found. So an interruption loses nothing.
+"""
+
+import pkgutil
+import shutil
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import replace
+from itertools import chain, islice
+from math import inf
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from checker.progress import Notify
+from checker.signals import stop_signals
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import new_run
+from tracegen.search.drawing import DrawnScenarios
+from tracegen.search.report import SearchReport
+from tracegen.search.strategy import Outcome, SearchSpace, Strategy
+from tracegen.search.workers import Job, Workers
+from tracegen.systems.loading import load
+
+INTERRUPTED: Final = "the search was interrupted"
+UNCHECKED_LEAD_MAX: Final = 3
+"""A search gives up once the runs that could not be checked outnumber all others by this many."""
+
+
+class Limits(NamedTuple):
+    """The limits of a search, which begins no new run once it has reached any of them.
+
+    Attributes:
+        seconds: The elapsed time.
+        cpu_s: The processor time of the runs that have ended.
+        runs: The number of drawn runs, or None for any number. Saved scenarios do not count.
+        findings: The number of different new findings.
+    """
+
+    seconds: float = inf
+    cpu_s: float = inf
+    runs: int | None = None
+    findings: float = inf
+
+
+class Search:
+    """A search of one system. The constructor validates its input and creates its directory, and `run` executes it.
+
+    Args:
+        runs: The directory in which the search creates its own.
+        tests: The directory for the regression tests, or None for that of the search.
+        jobs: The number of runs at a time. A system that the harness does not start gets only one.
+        cluster: The address of a Dask scheduler, each of whose workers' threads makes one run at a time.
+
+    Raises:
+        HarnessError: The plug-in, a saved scenario or the space is invalid, or a directory cannot be created.
+    """
+
+    def __init__(
+        self, space: SearchSpace, runs: Path, tests: Path | None = None, jobs: int = 1, cluster: str | None = None
+    ) -> None:
+        system = load(space.system, space.options)
+        if system.running_at and cluster:
+            raise HarnessError(f"{system.name} is already running, so its runs must not overlap; leave out --cluster")
+        new_strategy = pkgutil.resolve_name(system.search_strategy) if system.search_strategy else DrawnScenarios
+        self._strategy: Strategy = new_strategy(system, space)
+        self._saved = self._strategy.saved_jobs()
+        self._directory = new_run(runs, f"search-{system.name}-{space.seed}").root
+        self._tests = tests or self._directory
+        try:
+            self._directory.mkdir(parents=True)
+            self._tests.mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            raise HarnessError(
+                f"{error.filename} cannot be created: {error.strerror}; name another directory"
+            ) from None
+        self._workers = Workers(self._directory, 1 if system.running_at else jobs, cluster, self._strategy.first)
+        self._begun_s: dict[str, float] = {}
+        self.report = SearchReport(
+            system=system.name,
+            first_seed=space.seed,
+            directory=str(self._directory),
+            faults=dict.fromkeys(self._strategy.faults, 0),
+            saved=len(self._saved),
+            saved_left=[job.name for job in self._saved],
+            unmatched=list(dict.fromkeys(entry.identity for entry in space.known)),
+        )
+
+    def run(
+        self,
+        limits: Limits,
+        shrinks: bool | None = None,
+        notify: Notify = lambda _: None,
+        observe: Callable[[Outcome, float], None] = lambda *_: None,
+    ) -> SearchReport:
+        """Search until a limit is reached, write the reports into the search's directory, and return the report.
+
+        Runs that have begun are finished. A signal such as Ctrl-C stops and discards them instead. The report then says
+        that the search was interrupted, as it says any other reason for which the search has ended early.
+
+        Args:
+            shrinks: Whether to shrink the first run of each new finding afterwards. None lets the strategy decide.
+            notify: Receives a line for each new finding, and when shrinking begins.
+            observe: Receives the outcome and the duration in seconds of each run.
+        """
+        report, began_s = self.report, time.monotonic()
+        try:
+            with _interruptible(), closing(self._workers.results(self._jobs(limits, began_s))) as results:
+                for name, result in results:
+                    outcome, now_s = self._strategy.outcome(name, result), time.monotonic()
+                    report.seconds, took_s = round(now_s - began_s, 1), now_s - self._begun_s.pop(name)
+                    self._count(outcome, notify)
+                    observe(outcome, took_s)
+                if report.new_findings and (self._strategy.shrinks if shrinks is None else shrinks):
+                    notify("shrinking the findings")
+                    self._shrink()
+                report.unfinished = ""
+        except KeyboardInterrupt:
+            report.unfinished = INTERRUPTED
+        except (HarnessError, OSError) as error:
+            report.unfinished = f"the search ended early: {error}"
+        for name in self._begun_s:
+            shutil.rmtree(self._directory / name, ignore_errors=True)
+        report.details = self._strategy.details()
+        report.write()
+        return report
+
+    def _jobs(self, limits: Limits, began_s: float) -> Iterator[Job[Any]]:
+        report, jobs = self.report, chain(self._saved, islice(self._strategy.drawn_jobs(), limits.runs))
+        while (
+            time.monotonic() - began_s < limits.seconds
+            and report.cpu_s < limits.cpu_s
+            and len(report.new_findings) < limits.findings
+            and 2 * report.results.get("unchecked", 0) - report.runs < UNCHECKED_LEAD_MAX
+            and (job := next(jobs, None))
+        ):
+            self._begun_s[job.name] = time.monotonic()
+            yield job
+
+    def _count(self, outcome: Outcome, notify: Notify) -> None:
+        run = self._directory / outcome.name
+        if not self.report.add(outcome):
+            shutil.rmtree(run, ignore_errors=True)
+        for finding in (each for each in self.report.new_findings if not each.test):
+            finding.test = str(self._strategy.write_test(run, finding.identity, self._tests))
+            finding.shrink_command = self._strategy.shrink_command(run, finding.identity)
+            self.report.write()
+            notify(f"found in {run}: {finding.identity}")
+
+    def _shrink(self) -> None:
+        """Shrink the findings on this machine, one at a time, because several may share a run or a test."""
+        for finding in self.report.new_findings:
+            job = self._strategy.shrinking(self._directory / finding.kept[0], finding.identity, Path(finding.test))
+            for _, result in replace(self._workers, cluster=None).results([job] if job else []):
+                finding.shrunk = f"not shrunk: {result}" if isinstance(result, HarnessError) else result
+
+
+@contextmanager
+def _interruptible() -> Iterator[None]:
+    """Turn the first signal that should end the command into `KeyboardInterrupt`. Ignore others during the cleanup."""
+
+    def interrupt(*_: object) -> None:
+        for number in before:
+            signal.signal(number, signal.SIG_IGN)
+        raise KeyboardInterrupt
+
+    before = {number: signal.signal(number, interrupt) for number in stop_signals()}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
