@@ -110,6 +110,10 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
     overlapping: int | None = None
     held_s: float = 0.0
     """The time from injection until healing began, for a fault that the runner could extend. Otherwise 0."""
+    event: str = ""
+    """The kind of trace event at which the fault was injected into real nodes, if any."""
+    late_ms: int | None = None
+    """An upper bound on the time from that event until the fault was in place."""
 
     def __str__(self) -> str:
         targets = self.nodes or map("→".join, self.links)

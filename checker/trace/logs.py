@@ -147,6 +147,19 @@ def read_records(path: Path) -> list[dict[str, Any]]:
     return [entry.record for entry in _entries(path, Log(), [])]
 
 
+def kind_of(record: dict[str, Any], manifest: Manifest, place: str) -> EventKind | None:
+    """Return the kind of one record under a manifest with [log], or None if the record is not an event of the spec.
+
+    Raises CannotCheck, with `place` in the message, if a string that `log.tla` names is not a TLA+ value.
+    """
+    log = manifest.log
+    assert log is not None
+    if not matches(record, log.where):
+        return None
+    record = _with_tla_values(record, "", log.tla, place) if log.tla else record
+    return _selected(record, _name(record, log), manifest)
+
+
 def _files(run: Path, log: Log) -> list[Path]:
     files = [run] if run.is_file() else sorted(path for path in run.glob(log.files) if path.is_file())
     if not files:
@@ -218,8 +231,8 @@ def _classify(entry: _Entry, manifest: Manifest, log: Log) -> bool:
     """Set a record's kind and node. Return False for an ignored one that has no bearing on any other."""
     kinds = manifest.kinds.values()
     may_be_nameless = any("" in kind.selector.names for kind in kinds)
-    name = _name(entry, log) if may_be_nameless else str(entry.name_at(log.event or "event", "log.event"))
-    entry.kind = next((k for k in kinds if name in k.selector.names and matches(entry.record, k.selector.where)), None)
+    name = _name(entry.record, log) if may_be_nameless else str(entry.name_at(log.event or "event", "log.event"))
+    entry.kind = _selected(entry.record, name, manifest)
     if entry.kind is None and not any(name in kind.selector.joins for kind in kinds):
         if not any(fnmatchcase(name, pattern) for pattern in manifest.ignored):
             raise CannotCheck(
@@ -232,8 +245,13 @@ def _classify(entry: _Entry, manifest: Manifest, log: Log) -> bool:
     return True
 
 
-def _name(entry: _Entry, log: Log) -> str:
-    name = lookup(entry.record, log.event or "event")
+def _selected(record: dict[str, Any], name: str, manifest: Manifest) -> EventKind | None:
+    kinds = manifest.kinds.values()
+    return next((kind for kind in kinds if name in kind.selector.names and matches(record, kind.selector.where)), None)
+
+
+def _name(record: dict[str, Any], log: Log) -> str:
+    name = lookup(record, log.event or "event")
     return "" if name is UNSET else str(name)
 
 
@@ -267,7 +285,7 @@ def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[s
     waiting: dict[tuple[str, str | int], _Entry] = {}
     unused = 0
     for entry in entries:
-        if entry.kind is None and (name := _name(entry, log)) in join_by:
+        if entry.kind is None and (name := _name(entry.record, log)) in join_by:
             waiting[group(entry, name)] = entry
             unused += 1
         for name in entry.kind.selector.joins if entry.kind else ():

@@ -94,6 +94,12 @@ def run_command(
         _rotation_option("N", "Hold each fault this many seconds. Exceed the system's election timeout.", "2", min=0.1),
     ] = None,
     overlap: Annotated[int | None, _rotation_option("N", OVERLAP_HELP, "1", min=1, max=OVERLAP_MAX)] = None,
+    when: Annotated[
+        str | None,
+        _rotation_option(
+            "EVENT,...", "Follow faults up with others, at nodes that log these trace events, or any_event.", "none"
+        ),
+    ] = None,
     files: Annotated[str | None, _rotation_option("GLOB", FILES_HELP, "the plug-in's data_files")] = None,
     workload: Annotated[str | None, _rotation_option("NAME", "Run this workload of the plug-in.", "its first")] = None,
     model: Annotated[
@@ -122,6 +128,7 @@ def run_command(
     rotation: dict[str, Any] = {"faults": parse_faults(faults), "duration_s": seconds, "fault_s": fault_seconds}
     rotation |= {
         "overlap": overlap,
+        "when": parse_faults(when),
         "files": files,
         "workload": workload,
         "model": model,

@@ -4,8 +4,9 @@ import asyncio
 import sysconfig
 import threading
 import traceback
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -89,11 +90,18 @@ async def together(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
         HarnessError: The first failure, if all failures are of this type.
         ExceptionGroup: Some coroutine raised another exception.
     """
+    async with task_group() as group:
+        tasks = [group.create_task(each) for each in work]
+    return [task.result() for task in tasks]
+
+
+@asynccontextmanager
+async def task_group() -> AsyncIterator[asyncio.TaskGroup]:
+    """Provide an `asyncio.TaskGroup` that raises its failures as `together` does."""
     try:
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(each) for each in work]
+            yield group
     except ExceptionGroup as errors:  # not except*, whose raise is wrapped in a group before Python 3.11.4
         if not all(isinstance(error, HarnessError) for error in errors.exceptions):
             raise
         raise errors.exceptions[0] from None
-    return [task.result() for task in tasks]

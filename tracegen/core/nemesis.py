@@ -3,6 +3,7 @@
 import asyncio
 import enum
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Any, ClassVar, Final, Generic, NamedTuple, TypeVar
@@ -39,7 +40,7 @@ class FaultSpec:
     `nemesis` names the kind. The fault begins `at_s` seconds into the load, and lasts for `for_s`. It is injected
     `times` times, `every_s` apart, and each start is shifted by up to `jitter_s` either way.
 
-    The fields after `every_s` are parameters. Each nemesis declares which of them it takes.
+    The fields from `how` to `files` are parameters. Each nemesis declares which of them it takes.
     """
 
     nemesis: str
@@ -72,7 +73,7 @@ class FaultSpec:
 
     "mid_write" waits until a client's write to the target is in progress. "mid_step" waits up to a second for a
     randomly chosen place in the server's code. The name of a trace event, such as "Ship", waits until a target logs it,
-    and "any_event" draws the event. Only "at_once" and "mid_write" work outside the simulator.
+    and "any_event" draws the event. "mid_step" works only in the simulator.
     """
     free_bytes: int = _between(0, 2**40, default=20_000)
     """The space left on a full disk, or the memory left."""
@@ -99,6 +100,13 @@ class FaultSpec:
     """
     files: str = field(default="", metadata={"is_glob": True})
     """The files of which one is damaged: a glob pattern in the data directory. By default, `System.data_files`."""
+
+    follows_up: bool = False
+    """Whether a fault that waits for an event of real nodes behaves like a follow-up in a rotation.
+
+    A follow-up does not wait for the system to recover, and does not prolong other faults while it waits. When its
+    event comes, it ends the faults that it may not overlap with. If the event does not come, it is left out.
+    """
 
     @property
     def event(self) -> str:
@@ -156,6 +164,7 @@ class Nemesis(Generic[C]):
         end_s: The fault's planned end, on the event loop's clock.
         seed: The seed for the injection's random choices.
         is_extended: A function that returns true for as long as the fault must continue beyond `end_s`.
+        cut_short: An event that is set if the fault must end at once, or None if that cannot happen in this run.
     """
 
     name: ClassVar[str]
@@ -193,6 +202,7 @@ class Nemesis(Generic[C]):
     end_s: float
     seed: str
     is_extended: Callable[[], bool] = lambda: False
+    cut_short: asyncio.Event | None = None
 
     async def inject(self) -> None:
         """Begin the fault."""
@@ -216,11 +226,25 @@ class Nemesis(Generic[C]):
     def now_s(self) -> float:
         return asyncio.get_running_loop().time()
 
+    @property
+    def is_cut_short(self) -> bool:
+        return self.cut_short is not None and self.cut_short.is_set()
+
+    async def sleep(self, duration_s: float) -> None:
+        """Sleep for this long. If the fault is cut short, return at once and move `end_s` to the present."""
+        if self.cut_short is None:
+            await asyncio.sleep(duration_s)
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(duration_s):
+                await self.cut_short.wait()
+            self.end_s = self.now_s
+
     async def wait_out(self) -> None:
         """Sleep until the fault's end."""
-        await asyncio.sleep(max(0.0, self.end_s - self.now_s))
-        while self.is_extended():  # noqa: ASYNC110 # it depends on the clock, too
-            await asyncio.sleep(POLL_S)
+        await self.sleep(max(0.0, self.end_s - self.now_s))
+        while self.is_extended() and not self.is_cut_short:
+            await self.sleep(POLL_S)
 
     async def count_until_end(self, counter: Callable[[str], int]) -> dict[str, int]:
         """Sleep until the fault's end, and return by how much `counter(node)` has grown for each target."""

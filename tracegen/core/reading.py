@@ -79,6 +79,10 @@ class TableReader:
             return default or ""
         return value
 
+    def is_text(self, key: str) -> bool:
+        """Return whether the key is present and its value is a string."""
+        return isinstance(self._table.get(key), str)
+
     def choice(self, key: str, default: str | None, allowed: Sequence[str]) -> str:
         """Return the key's value or the default. Record an error unless it is one of the `allowed` words.
 

@@ -8,6 +8,9 @@ from dataclasses import KW_ONLY, asdict, dataclass, field
 from pathlib import Path
 from typing import Final, Self
 
+from checker.errors import CannotCheck
+from checker.trace import manifest as manifests
+from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import Capability, FaultSpec
 from tracegen.core.reading import TableReader
 
@@ -58,13 +61,15 @@ class Rotation:
         faults: The names of the faults, as in `System.faults`.
         for_s: The approximate duration of each fault.
         files: The glob pattern of the files that faults may damage, or "" for `System.data_files`.
-        overlap: The maximum number of faults that are active at once.
+        overlap: The maximum number of faults that are active at once, not counting follow-ups.
+        when: The kinds of trace events at which follow-up faults begin, ("any_event",) for all, or () for none.
     """
 
     faults: tuple[str, ...] = ()
     for_s: float = 2.0
     files: str = ""
     overlap: int = 1
+    when: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -78,6 +83,7 @@ class Scenario:
         options: The values that override the plug-in's default options.
         nodes: The names of the nodes that the system has with these options.
         path: The file from which the scenario was read, if any.
+        manifest_path: The manifest of the events that the system's nodes write on this machine, if any.
     """
 
     name: str
@@ -93,6 +99,12 @@ class Scenario:
     options: Mapping[str, str] = field(default_factory=dict)
     nodes: tuple[str, ...] = ()
     path: Path = Path()
+    manifest_path: Path | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def waits_for_events(self) -> bool:
+        """Whether any fault, planned or in the rotation, begins at a trace event."""
+        return bool(self.rotation and self.rotation.when) or any(fault.is_at_event for fault in self.faults)
 
     @property
     def is_scripted(self) -> bool:
@@ -105,8 +117,11 @@ class Scenario:
         return None
 
     def event_kinds(self) -> tuple[str, ...]:
-        """Return the kinds of trace events that a fault's `when` may name."""
-        return ()
+        """Return the kinds of trace events that `when` may name, or () if the nodes' events cannot be followed."""
+        try:
+            return tuple(followable_manifest(self.manifest_path).kinds)
+        except HarnessError:
+            return ()
 
     def workload_needs(self) -> Mapping[str, Capability] | None:
         """Return the capabilities that a workload needs to inject its own faults, or None for an ordinary workload.
@@ -129,3 +144,20 @@ class Scenario:
         The capabilities that faults need are checked elsewhere. By default, nothing is yielded.
         """
         yield from ()
+
+
+def followable_manifest(path: Path | None) -> manifests.Manifest:
+    """Read a system's manifest in order to follow its events during a run.
+
+    Raises:
+        HarnessError: There is no manifest, it is invalid, or its events are not written as they occur.
+    """
+    if path is None:
+        raise HarnessError("a fault at a trace event needs a plug-in that starts its nodes and has a `manifest`")
+    try:
+        manifest = manifests.read(path)
+    except CannotCheck as error:
+        raise HarnessError(str(error)) from None
+    if manifest.log and manifest.log.format == "otlp":
+        raise HarnessError(f"{path}: a fault cannot wait for OTLP spans, which are exported late; log events as ndjson")
+    return manifest

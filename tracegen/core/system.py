@@ -386,6 +386,11 @@ class System:
         return tuple(self.running_at or self.nodes)
 
     @property
+    def manifest_path(self) -> Path | None:
+        """The path of `manifest`, or None if there is none or the nodes run elsewhere, beyond the harness's sight."""
+        return None if self.manifest is None or self.running_at else self.folder / self.manifest
+
+    @property
     def scenarios(self) -> Path:
         """The directory, which need not exist, below which the plug-in's saved scenarios are found by name.
 
@@ -490,7 +495,8 @@ class System:
         """Convert one line of a node's log to a trace event (a JSON object), or return None if it has no event.
 
         If `manifest` is set, the harness calls this after the run for each complete line, without its newline. Nodes
-        that write their events to `node.traces` do not need it.
+        that write their events to `node.traces` do not need it. If faults wait for events, each line is also converted
+        during the run, so the method must then be quick and keep no state.
         """
         return None
 
@@ -517,8 +523,14 @@ class System:
         return self.bound(replace(scenario, clients=ClientLoad.read(reader.table("clients"))))
 
     def bound(self, scenario: Scenario) -> Scenario:
-        """Return a copy of the scenario with this system's name or path, overridden options and nodes filled in."""
-        return replace(scenario, system=self.source, options=self.overrides, nodes=self.node_names)
+        """Return a copy of the scenario with this system's name or path, overridden options, nodes and manifest."""
+        return replace(
+            scenario,
+            system=self.source,
+            options=self.overrides,
+            nodes=self.node_names,
+            manifest_path=self.manifest_path,
+        )
 
     def own_suite(self, scenario: Scenario) -> Suite | None:
         """Return custom workloads and checkers for a scenario, or None to use `client` and the workload's model."""

@@ -1,6 +1,5 @@
 """Faults of a node's wall clock. Nothing may depend on it for order or time-outs."""
 
-import asyncio
 from typing import Final, Protocol
 
 from tracegen.core.cluster import Cluster
@@ -43,7 +42,7 @@ class ClockJump(_ClockFault):
 
     name = "clock_jump"
     predicate = "has its clock jump"
-    parameters = ("skew_ms",)
+    parameters = ("skew_ms", "when")
 
     async def inject(self) -> None:
         self.set_skew_ms(self.spec.skew_ms)
@@ -65,7 +64,7 @@ class ClockSkew(_ClockFault):
         while (now_s := self.now_s) < self.end_s:
             share = (now_s - began_s) / spec.for_s
             self.set_skew_ms(spec.skew_ms * share)
-            await asyncio.sleep(min(spec.period_s, self.end_s - now_s))
+            await self.sleep(min(spec.period_s, self.end_s - now_s))
         return await self.probe(abs(spec.skew_ms) / 10)
 
 

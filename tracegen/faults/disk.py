@@ -150,7 +150,7 @@ class DiskFull(Nemesis[WithDisks[FillableDisk]]):
     name = "disk_full"
     predicate = "has a full disk"
     needs = Capability.FILLABLE_DISK
-    parameters = ("free_bytes",)
+    parameters = ("free_bytes", "when")
     needs_writes = True
 
     async def inject(self) -> None:
@@ -204,7 +204,7 @@ class SlowDisk(Nemesis[WithDisks[SlowableDisk]]):
     name = "slow_disk"
     predicate = "has a slow disk"
     needs = Capability.SLOW_DISK
-    parameters = ("delay_ms", "delay_jitter_ms", "slows")
+    parameters = ("delay_ms", "delay_jitter_ms", "slows", "when")
     may_hit_all = needs_writes = True
 
     async def inject(self) -> None:

@@ -28,7 +28,7 @@ class _FileDamage(Nemesis[WithFiles]):
     """The base class of faults that kill their targets, damage a file of each, and restart them at the end."""
 
     needs = Capability.FILES
-    parameters = ("files",)
+    parameters = ("files", "when")
     is_one_shot = stops_nodes = loses_copies = needs_data = True
 
     async def inject(self) -> None:

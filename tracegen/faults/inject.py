@@ -1,9 +1,10 @@
 """Executes one planned fault: waits for its time, finds its target, and injects, probes and heals it."""
 
 import asyncio
+import math
 import random
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from typing import Any, Final, cast
 
@@ -17,10 +18,12 @@ from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import Recorder
 from tracegen.core.nemesis import SYMBOLIC_TARGETS, Effect, Nemesis
+from tracegen.faults.events import WatchedEvent
 from tracegen.faults.process import Rivals, WithWaitPoints
 from tracegen.faults.registry import NEMESES
 from tracegen.faults.schedule import PlannedFault, links, targets
 from tracegen.faults.timetable import Timetable
+from tracegen.faults.triggers import LiveTriggers
 
 MID_WRITE_TIMEOUT_S: Final = 2.0
 MID_WRITE_S: Final = (0.001, 0.012)  # from the client's first byte to the middle of the write
@@ -38,6 +41,7 @@ async def inject(
     notify: Notify = lambda _: None,
     timetable: Timetable | None = None,
     own: Callable[..., Nemesis[Any]] | None = None,
+    triggers: LiveTriggers | None = None,
 ) -> tuple[Fault, str | None]:
     """Wait until a planned fault is due, and then inject, probe and heal it.
 
@@ -49,12 +53,15 @@ async def inject(
         find_coordinator: A function that names the target, if the plan leaves that to run time.
         timetable: The source of the fault's start and end. By default the planned times apply, counted from now.
         own: A factory for a plug-in's own nemesis, which replaces the one in the registry.
+        triggers: The source of events, if the nodes are real and any fault of the run waits for an event.
     """
     spec, timetable = fault.spec, timetable or Timetable()
     await timetable.until_due(fault)
     try:
         hit = _in_service(fault, cluster) or (await find_coordinator(),)
-        if spec.is_at_event and spec.nemesis != Rivals.name:  # which watches the events itself
+        if spec.is_at_event and triggers:
+            hit, note = await triggers.await_event(fault, hit), ""
+        elif spec.is_at_event and spec.nemesis != Rivals.name:  # which watches the events itself
             hit, note = await _await_event(fault, hit, cast(WithWaitPoints, cluster))
         else:
             note = await _await_trigger(fault, hit[0], cluster, recorder, timetable)
@@ -77,7 +84,11 @@ async def inject(
     )
     notify(spec.nemesis if own else f"{spec.nemesis} {', '.join(hit)}")
     start_us = recorder.clock.now_us()
-    effect, problem = await inject_and_heal(nemesis, fault, timetable)
+    placed_us = triggers.placed_us if triggers else {}
+    with triggers.active(fault, hit) if triggers else nullcontext() as nemesis.cut_short:
+        effect, problem = await inject_and_heal(
+            nemesis, fault, timetable, lambda: placed_us.update({fault.name: recorder.clock.now_us()})
+        )
     if nemesis.links and isinstance(cluster, PluginCluster) and cluster.is_bypassed(nemesis.links):
         effect = BYPASSED
     injected = Fault(
@@ -91,6 +102,8 @@ async def inject(
         detail=effect.detail + note,
         held_s=timetable.held_s.get(fault.name, 0.0),
     )
+    if triggers and spec.is_at_event and fault.name in placed_us:
+        injected = _with_event(injected, triggers.events[fault.name], placed_us[fault.name])
     return injected, problem
 
 
@@ -129,19 +142,22 @@ class PluginFault(Nemesis[PluginCluster]):
 
 
 async def inject_and_heal(
-    nemesis: Nemesis[Any], fault: PlannedFault, timetable: Timetable
+    nemesis: Nemesis[Any], fault: PlannedFault, timetable: Timetable, on_placed: Callable[[], None] = lambda: None
 ) -> tuple[Effect, str | None]:
     """Inject a fault, hold it for as long as the timetable demands, and always heal it.
 
     Return the fault's effect, and a message if healing failed, or else None. A `HarnessError` before the healing is
-    returned as a lack of effect.
+    returned as a lack of effect. `on_placed` is called as soon as the fault is in place.
     """
     problem, start_s = None, nemesis.now_s
     try:
         await nemesis.inject()
+        on_placed()
         timetable.begun(fault)
         effect = await nemesis.hold()
         while not nemesis.is_one_shot and timetable.is_extended(fault, has_effect=effect.took_effect):
+            if nemesis.is_cut_short:
+                break
             more_s = min(fault.spec.for_s, fault.spec.period_s) if effect.took_effect else fault.spec.for_s
             nemesis.end_s = nemesis.now_s + more_s
             again = await nemesis.hold()
@@ -157,6 +173,12 @@ async def inject_and_heal(
         finally:
             timetable.repaired(fault)
     return effect, problem
+
+
+def _with_event(injected: Fault, event: WatchedEvent, placed_us: int) -> Fault:
+    late_ms = math.ceil((placed_us - event.logged_us) / 1000)
+    detail = f"within {late_ms} ms after {event.node} logged {event.kind}; {injected.detail}"
+    return replace(injected, event=event.kind, late_ms=late_ms, detail=detail)
 
 
 def _in_service(fault: PlannedFault, cluster: Cluster) -> tuple[str, ...]:
@@ -176,7 +198,7 @@ def _in_service(fault: PlannedFault, cluster: Cluster) -> tuple[str, ...]:
 async def _await_event(
     fault: PlannedFault, planned: tuple[str, ...], cluster: WithWaitPoints
 ) -> tuple[tuple[str, ...], str]:
-    """Wait until a target logs the fault's event. Return the nodes to hit, and a note on the event.
+    """Wait until a simulated target logs the fault's event. Return the nodes to hit, and a note on the event.
 
     The target `random` is the first node that logs the event. Raises HarnessError if a named event does not occur.
     """

@@ -108,7 +108,7 @@ class OneWay(_LinkFault[Cluster]):
 
     name = "one_way"
     predicate = "can no longer send, or no longer receive"
-    parameters = ("how", "direction")
+    parameters = ("how", "direction", "when")
     defaults = {"how": "stall"}  # noqa: RUF012
 
     async def hold(self) -> Effect:
@@ -136,7 +136,7 @@ class Flap(_LinkFault[Cluster]):
 
     name = "flap"
     predicate = "is cut off from the others again and again"
-    parameters = ("how", "period_s")
+    parameters = ("how", "period_s", "when")
     _is_down = True
 
     async def hold(self) -> Effect:
@@ -147,7 +147,7 @@ class Flap(_LinkFault[Cluster]):
             answered = [each.result == "answered" for each in probes]
             downs += self._is_down and not any(answered)
             ups += not self._is_down and all(answered)
-            await asyncio.sleep(max(0.0, period_end_s - self.now_s))
+            await self.sleep(max(0.0, period_end_s - self.now_s))
             self._is_down = not self._is_down
             await (self.inject() if self._is_down else self.heal())
         links = ", ".join(f"{source}>{target}" for source, target in self.links)
@@ -160,7 +160,7 @@ class Delay(_LinkFault[Cluster]):
     name = "delay"
     predicate = "has slow links"
     needs = Capability.PROXIES
-    parameters = ("delay_ms", "delay_jitter_ms")
+    parameters = ("delay_ms", "delay_jitter_ms", "when")
     may_hit_all = True
 
     async def inject(self) -> None:
@@ -182,7 +182,7 @@ class Drop(Nemesis[Cluster]):
     name = "drop"
     predicate = "loses its connections again and again"
     needs = Capability.PROXIES
-    parameters = ("period_s",)
+    parameters = ("period_s", "when")
     breaks_links = may_hit_all = True
 
     async def hold(self) -> Effect:
@@ -194,7 +194,7 @@ class Drop(Nemesis[Cluster]):
             of_nodes += sum(self.cluster.wire(*link).drop_connections() for link in self.links) - 1
             periods += 1
             resets_seen += await probe
-            await asyncio.sleep(max(0.0, period_end_s - self.now_s))
+            await self.sleep(max(0.0, period_end_s - self.now_s))
         detail = f"{of_nodes} connections of nodes reset in {periods} periods, {resets_seen} of the probe's own"
         return Effect(of_nodes > 0 and resets_seen == periods, detail)
 
@@ -205,7 +205,7 @@ class PacketLoss(_LinkFault[WithLossyLinks]):
     name = "packet_loss"
     predicate = "loses packets"
     needs = Capability.PACKET_FILTER
-    parameters = ("drop_share",)
+    parameters = ("drop_share", "when")
     may_hit_all = True
 
     async def inject(self) -> None:

@@ -162,7 +162,7 @@ class MemoryLimit(Nemesis[WithMemory]):
     name = "memory_limit"
     predicate = "runs short of memory"
     needs = Capability.MEMORY
-    parameters = ("free_bytes",)
+    parameters = ("free_bytes", "when")
 
     async def inject(self) -> None:
         for node in self.nodes:

@@ -4,9 +4,19 @@ from collections.abc import Collection, Iterator
 from dataclasses import fields
 from typing import Any, Final, NamedTuple
 
-from tracegen.core.nemesis import GLOB_REMEDY, NODES_FOR, SYMBOLIC_TARGETS, Capability, FaultSpec, Nemesis, is_data_glob
+from tracegen.core.errors import HarnessError
+from tracegen.core.nemesis import (
+    GLOB_REMEDY,
+    MOMENTS,
+    NODES_FOR,
+    SYMBOLIC_TARGETS,
+    Capability,
+    FaultSpec,
+    Nemesis,
+    is_data_glob,
+)
 from tracegen.core.reading import TableReader
-from tracegen.core.scenario import DURATION_S_MAX, Scenario
+from tracegen.core.scenario import DURATION_S_MAX, Scenario, followable_manifest
 from tracegen.faults import clock, disk, files, membership, network, origin, process, upgrade
 
 _ALL: Final[tuple[type[Nemesis[Any]], ...]] = (
@@ -74,6 +84,15 @@ def preset_of(spec: FaultSpec) -> str:
     return next((name for name, preset in PRESETS.items() if preset == own and name != spec.nemesis), "")
 
 
+def may_follow_up(name: str) -> bool:
+    """Return whether a rotation may aim the preset with this name at the node that has logged an event.
+
+    Faults that destroy data may not, because the system must get the time to restore its copies between two of them.
+    """
+    kind = declaration(name)
+    return "when" in kind.parameters and not kind.loses_copies and kind.needs is not Capability.FILES
+
+
 def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capability]:
     """Return the backend capability that each of a scenario's faults and features needs, by its name.
 
@@ -87,8 +106,6 @@ def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capabil
         needs["a corrupt log"] = Capability.SIMULATION
     if any(fault.when == "mid_step" for fault in scenario.faults):
         needs["mid_step"] = Capability.SIMULATION
-    if any(fault.is_at_event for fault in scenario.faults):
-        needs["a fault at a trace event"] = Capability.SIMULATION
     return {**needs, **(scenario.workload_needs() or {})}
 
 
@@ -106,6 +123,7 @@ def read_fault(reader: TableReader, scenario: Scenario, own: Collection[str] = (
         target=reader.text("target", "random"),
         times=reader.integer("times", 1, 1, 100),
         every_s=reader.number("every_s", 0.0, 0.0, DURATION_S_MAX),
+        follows_up=reader.flag("follows_up", default=False),
         **_read_parameters(reader, name, scenario),
     )
     for error in errors_in(spec, scenario):
@@ -134,6 +152,8 @@ def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, s
     if "late_s" in declaration(spec.nemesis).parameters and lifetime_s is not None and spec.late_s >= lifetime_s:
         remedy = f"origin.request_lifetime_s is {lifetime_s:g}, and the origin refuses what is older: use less"
         yield "late_s", f"is {spec.late_s:g}", remedy
+    if spec.follows_up and not spec.is_at_event:
+        yield "follows_up", "is true", "a follow-up begins at a trace event: name one in `when`"
     if spec.times > 1 and spec.every_s < spec.for_s + 2 * spec.jitter_s:
         yield "every_s", f"is {spec.every_s:g}", "injections would overlap: use for_s + 2 jitter_s or more"
     if spec.ends_s > scenario.duration_s:
@@ -162,6 +182,20 @@ def read_glob(reader: TableReader, key: str) -> str:
     return pattern
 
 
+def _read_when(reader: TableReader, scenario: Scenario) -> str:
+    word, kinds = reader.text("when"), scenario.event_kinds()
+    if word in (*MOMENTS, *kinds):
+        return word
+    remedy = f"use one of {', '.join((*MOMENTS, *kinds))}"
+    try:
+        if not kinds:
+            followable_manifest(scenario.manifest_path)
+    except HarnessError as error:
+        remedy = f"use at_once or mid_write; {error}"
+    reader.error("when", f"is {word!r}", remedy)
+    return FaultSpec.when
+
+
 def _read_parameters(reader: TableReader, name: str, scenario: Scenario) -> dict[str, Any]:
     nemesis = declaration(name)
     values: dict[str, Any] = {}
@@ -174,7 +208,7 @@ def _read_parameters(reader: TableReader, name: str, scenario: Scenario) -> dict
             case str() if "is_glob" in parameter.metadata:
                 values[key] = read_glob(reader, key)
             case str(word) if key == "when" and reader.has(key):
-                values[key] = reader.choice(key, word, (*parameter.metadata["choices"], *scenario.event_kinds()))
+                values[key] = _read_when(reader, scenario)
             case str(word):
                 values[key] = reader.choice(key, word, parameter.metadata["choices"])
             case int(count):

@@ -5,18 +5,24 @@ a fault at the end of a file does not change the others.
 """
 
 import random
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from tracegen.core.cluster import Link
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.scenario import Scenario
+from tracegen.faults.events import WatchedEvent
 from tracegen.faults.registry import NEMESES, OF_LINKS, PRESETS
 
 PRESET_SKEW_MS: Final = 120_000.0
 PRESET_DROP_SHARE: Final = 0.2
 FOR_S_MIN: Final = 0.1
 """The shortest fault that a scenario file may have."""
+ARMED_EARLY_S: Final = 1.0
+"""The maximum time by which the repetition of a fault begins to wait before its event is expected."""
+ORDER_MARGIN_S: Final = 0.05
+"""The time that keeps a repeated follow-up behind the fault before it, even when both times are rounded."""
 
 
 @dataclass(frozen=True)
@@ -70,12 +76,26 @@ def as_injected(fault: PlannedFault, at_s: float, held_s: float) -> FaultSpec:
     """Return a `FaultSpec` that repeats one injection, which began at `at_s` and lasted for `held_s`.
 
     Drawn targets are replaced by the nodes' names. The target "coordinator" stays, because another run may elect
-    another leader.
+    another leader. So does the target "random" of a fault at an event, because another node may log the event.
     """
     spec = fault.spec
-    target = spec.target if spec.target in ("all", "coordinator") else "+".join(fault.nodes)
+    stays = spec.target in ("all", "coordinator") or (spec.is_at_event and spec.target == "random")
+    target = spec.target if stays else "+".join(fault.nodes)
     for_s = round(max(spec.for_s, held_s, FOR_S_MIN), 3)
     return replace(spec, at_s=round(at_s, 3), for_s=for_s, target=target, jitter_s=0.0, times=1, every_s=0.0)
+
+
+def armed_early(injected: Iterable[tuple[FaultSpec, WatchedEvent | None]]) -> Iterator[FaultSpec]:
+    """Yield the results of `as_injected` in order, each waiting for the kind of event that triggered it, if any.
+
+    Such a fault is moved to an earlier time, so that it does not miss its event. All later faults are moved with it,
+    because its wait will delay them again (`ElasticTimetable`).
+    """
+    moved_s = at_s = 0.0
+    for spec, event in sorted(injected, key=lambda each: each[0].at_s):
+        moved_s += min(ARMED_EARLY_S, event.waited_s - ORDER_MARGIN_S) if event else 0.0
+        at_s = max(at_s, round(spec.at_s - moved_s, 3))
+        yield replace(spec, at_s=at_s, when=event.kind if event else spec.when)
 
 
 def draw_spec(preset: str, rng: random.Random, for_s: float, files: str = "") -> FaultSpec:

@@ -8,7 +8,7 @@ Nothing is checked here. If a wait times out, the run continues, and `tracegen/r
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -126,6 +126,8 @@ class ElasticTimetable(Timetable):
 
     async def until_due(self, fault: PlannedFault) -> None:
         await self.until(fault.start_s)
+        if fault.spec.follows_up:  # its event is part of the recovery
+            return
         before = [each for each in self._faults if each.start_s < fault.start_s - SAME_TIME_S]
         over = {each.name for each in before if each.end_s <= fault.start_s + SAME_TIME_S}
         is_alone = len(over) == len(before)
@@ -145,7 +147,9 @@ class ElasticTimetable(Timetable):
         self._operations_before[fault.name] = self._operations()
 
     def is_extended(self, fault: PlannedFault, *, has_effect: bool = True) -> bool:
-        if not self._has_reached(fault.end_s):
+        # the event of a follow-up may come only after this fault's end
+        waiting = {each.name for each in self._faults if each.spec.follows_up} - self._operations_before.keys()
+        if not self._has_reached(fault.end_s, ignoring=waiting):
             return True
         has_load = self._operations() - self._operations_before[fault.name] >= self._overlapping_min
         return not (has_effect and has_load) and self.overdue_s(fault.end_s) < WAIT_S_MAX
@@ -162,8 +166,9 @@ class ElasticTimetable(Timetable):
         await _until(self._has_enough_load, WAIT_S_MAX)
         await super().end_load(planned_s)
 
-    def _has_reached(self, planned_s: float) -> bool:
-        is_next = all(step_s >= planned_s - SAME_TIME_S for step_s in self._next_step_s.values())
+    def _has_reached(self, planned_s: float, ignoring: Collection[str] = ()) -> bool:
+        steps_s = (step_s for name, step_s in self._next_step_s.items() if name not in ignoring)
+        is_next = all(step_s >= planned_s - SAME_TIME_S for step_s in steps_s)
         return is_next and self.overdue_s(planned_s) >= 0
 
 

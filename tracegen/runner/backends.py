@@ -10,9 +10,9 @@ from tracegen.backends.process import ProcessCluster
 from tracegen.core.calling import call
 from tracegen.core.errors import HarnessError
 from tracegen.core.host import require_linux
-from tracegen.core.nemesis import NODES_FOR, Capability
+from tracegen.core.nemesis import ANY_EVENT, NODES_FOR, Capability
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
+from tracegen.core.scenario import Scenario, followable_manifest
 from tracegen.core.system import System
 from tracegen.faults.registry import OF_LINKS, PRESETS, needs_of
 
@@ -72,6 +72,8 @@ async def cluster_on(
     check_backend(backend, scenario, system.own_faults())
     await call(system.configure, scenario, backend, run_paths, notify, timeout_s=None)
     check_presets(system, scenario.rotation.faults if scenario.rotation else ())
+    if scenario.waits_for_events:
+        _check_events(system, scenario.rotation.when if scenario.rotation else ())
     needs = needs_of(scenario, system.own_faults())
     if needs and system.running_at:
         raise HarnessError(f"{min(needs)} needs nodes that the harness starts; give {system.name} a fault of its own")
@@ -99,6 +101,12 @@ def check_presets(system: System, names: Collection[str]) -> None:
             raise HarnessError(f"{name} needs {least} nodes, and {system.name} has {count}")
 
 
+def _check_events(system: System, kinds: Collection[str]) -> None:
+    known = (*followable_manifest(system.manifest_path).kinds, ANY_EVENT)
+    if unknown := [kind for kind in kinds if kind not in known]:
+        raise HarnessError(f"the manifest of {system.name} has no event {unknown[0]!r}; use some of {', '.join(known)}")
+
+
 def _cluster_class(backend: str, system: System, scenario: Scenario) -> type[RealCluster]:
     if system.running_at:
         return RemoteCluster
@@ -115,4 +123,6 @@ def _cluster_class(backend: str, system: System, scenario: Scenario) -> type[Rea
 
 def _unsupported(backend: str, scenario: Scenario, own_faults: Collection[str] = ()) -> list[str]:
     faults = [name for name, needs in needs_of(scenario, own_faults).items() if needs in _LACKS[backend]]
+    if backend == "sim" and any(fault.follows_up for fault in scenario.faults):
+        faults.append("follows_up")
     return [*faults, *scenario.unsupported_on(backend)]

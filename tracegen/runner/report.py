@@ -1,7 +1,7 @@
 """The report of a run (run.json), whether the run is adequate as evidence, and its summary for the terminal."""
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -38,7 +38,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
         crashes: Messages about nodes that ended by themselves. They are problems only if `System.exits_cleanly` is
             true.
         injected: The faults that took effect on real nodes, as entries of `[[faults]]` with their actual times and
-            targets.
+            targets. A fault at a trace event keeps its trigger, and is moved to a slightly earlier time.
     """
 
     schema: int = SCHEMA
@@ -102,7 +102,7 @@ class RunEvidence:
     """The faults and counts of operations that decide whether a run tested enough to be accepted.
 
     `operations_min` operations must succeed, and `overlapping_min` must overlap each fault. Scenarios that list their
-    operations use lower minimums.
+    operations use lower minimums. The faults named in `cut_short` were ended by a follow-up, and need no overlap.
     """
 
     injections: tuple[Fault, ...]
@@ -110,6 +110,7 @@ class RunEvidence:
     writes_acknowledged: int
     operations_min: int = OPERATIONS_MIN
     overlapping_min: int = OVERLAPPING_MIN
+    cut_short: Collection[str] = ()
 
 
 def reasons_against(evidence: RunEvidence) -> list[str]:
@@ -118,7 +119,7 @@ def reasons_against(evidence: RunEvidence) -> list[str]:
     for injection in evidence.injections:
         if not injection.took_effect:
             reasons.append(f"{injection.name} had no effect: {injection.detail}")
-        elif (injection.overlapping or 0) < evidence.overlapping_min:
+        elif (injection.overlapping or 0) < evidence.overlapping_min and injection.name not in evidence.cut_short:
             reasons.append(
                 f"{injection.name} overlapped only {injection.overlapping} operations of clients; "
                 f"{evidence.overlapping_min} at least"

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from tracegen.core.errors import ScenarioError, redacted
+from tracegen.core.nemesis import ANY_EVENT
 from tracegen.core.reading import TableReader
 from tracegen.core.scenario import DURATION_S_MAX, OVERLAP_MAX, Rotation, Scenario
 from tracegen.faults.registry import PRESETS, fault_table, read_fault, read_glob
@@ -71,7 +72,7 @@ def parse_scenario(
     )
     scenario = read_tables(reader, common)
     faults = tuple(read_fault(entry, scenario, own_faults) for entry in reader.tables("faults"))
-    rotation = _read_rotation(reader.table("rotation"), own_faults) if reader.has("rotation") else None
+    rotation = _read_rotation(reader.table("rotation"), scenario, own_faults) if reader.has("rotation") else None
     if faults and rotation:
         reader.error("rotation", "would heal the [[faults]]", "use only one of them")
     reader.finish(also_known=("system", "options"))  # they have selected `read_tables`
@@ -80,11 +81,13 @@ def parse_scenario(
     return replace(scenario, faults=faults, rotation=rotation)
 
 
-def _read_rotation(reader: TableReader, own_faults: Collection[str]) -> Rotation:
+def _read_rotation(reader: TableReader, scenario: Scenario, own_faults: Collection[str]) -> Rotation:
     faults = reader.choices("faults", (*PRESETS, *own_faults), ROTATION_MAX)
     for_s = reader.number("for_s", Rotation.for_s, 0.1, DURATION_S_MAX)
     overlap = reader.integer("overlap", Rotation.overlap, 1, OVERLAP_MAX)
-    rotation = Rotation(tuple(faults), for_s, read_glob(reader, "files"), overlap)
+    kinds = (ANY_EVENT, *scenario.event_kinds()) if reader.has("when") else ()
+    when = [reader.choice("when", None, kinds)] if reader.is_text("when") else reader.choices("when", kinds, len(kinds))
+    rotation = Rotation(tuple(faults), for_s, read_glob(reader, "files"), overlap, tuple(when))
     reader.finish()
     return rotation
 
@@ -101,7 +104,7 @@ def to_toml(scenario: Scenario, preface: Sequence[str] = ()) -> str:
         "system": scenario.system,
         "options": {name: redacted(value, scenario.options) for name, value in scenario.options.items()},
         **scenario.tables(),
-        "rotation": {key: value for key, value in rotation.items() if value != ""},
+        "rotation": {key: value for key, value in rotation.items() if value not in ("", ())},
     }
     lines = [f"# {line}".rstrip() for line in preface]
     tables = []

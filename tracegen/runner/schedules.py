@@ -9,7 +9,7 @@ import dataclasses
 import random
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Coroutine, Iterator, Sequence
+from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import cycle, pairwise, starmap, takewhile
@@ -18,25 +18,29 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from checker.history import Fault
-from tracegen.core.calling import together
+from tracegen.core.calling import task_group, together
 from tracegen.core.cluster import PluginCluster
 from tracegen.core.errors import HarnessError, redacted
-from tracegen.core.nemesis import Capability, FaultSpec
+from tracegen.core.nemesis import ANY_EVENT, Capability, FaultSpec
 from tracegen.core.scenario import DURATION_S_MAX, Scenario
 from tracegen.core.system import System
 from tracegen.core.workload import RunContext, Workload
+from tracegen.faults.events import WatchedEvent, rare_trigger
 from tracegen.faults.inject import PluginFault, inject
 from tracegen.faults.membership import MembershipChange
 from tracegen.faults.overlap import may_overlap
-from tracegen.faults.registry import declaration, preset_of
-from tracegen.faults.schedule import PlannedFault, as_injected, draw_spec, minority, plan, targets
+from tracegen.faults.registry import declaration, may_follow_up, preset_of
+from tracegen.faults.schedule import PlannedFault, armed_early, as_injected, draw_spec, minority, plan, targets
 from tracegen.faults.timetable import ElasticTimetable, Timetable
+from tracegen.faults.triggers import LiveTriggers
+from tracegen.faults.watcher import EventWatcher
 from tracegen.runner.report import OPERATIONS_MIN, OVERLAPPING_MIN, RunEvidence, reasons_against
 
 ATTEMPTS: Final = 4
 """The number of extra attempts that a rotation gives a kind of fault which had no effect in the planned time."""
 OVERLAP_DRAWS: Final = 50
 """The maximum number of faults that one turn draws in search of some that may overlap."""
+FOLLOW_UPS_MAX: Final = 3
 COORDINATOR_TIMEOUT_S: Final = 1.0
 POLL_S: Final = 0.02
 NO_TARGET: Final = "the nodes whose files may be damaged ({}) are out of service; give this fault a run of its own"
@@ -57,9 +61,18 @@ class Schedule(ABC):
         self.timetable = Timetable()
         self.active: dict[str, str] = {}
         self.problems: list[str] = []
-        self.injected: list[FaultSpec] = []
-        """The injections that took effect on real nodes, each as a `FaultSpec` that would repeat it."""
+        self._injected: list[tuple[FaultSpec, WatchedEvent | None]] = []
         self._from_us = context.recorder.clock.now_us()
+        self._left_out: list[str] = []
+        self._triggers: LiveTriggers | None = None
+        if scenario.waits_for_events and isinstance(context.cluster, PluginCluster):
+            watcher = EventWatcher(system, scenario, context.paths.traces, context.recorder.clock)
+            self._triggers = LiveTriggers(watcher, context.cluster)
+
+    @property
+    def injected(self) -> list[FaultSpec]:
+        """The injections that took effect on real nodes, each as a `FaultSpec` that would repeat it."""
+        return list(armed_early(self._injected))
 
     @abstractmethod
     def injections(self) -> list[Coroutine[Any, Any, None]]:
@@ -75,7 +88,7 @@ class Schedule(ABC):
 
     def left_unchecked(self) -> list[str]:
         """Return notes on what the scenario asked for but the run did not do. They do not change the verdict."""
-        return []
+        return self._left_out
 
     @property
     def duration_s(self) -> float:
@@ -92,6 +105,15 @@ class Schedule(ABC):
             replace(each, overlapping=overlapping(each.start_us, each.end_us or 0) if each.took_effect else 0)
             for each in sorted(faults, key=lambda each: (each.start_us, each.name))
         ]
+
+    def _watched(self, injections: list[Coroutine[Any, Any, None]]) -> list[Coroutine[Any, Any, None]]:
+        """Return coroutines that run these, and meanwhile follow the nodes' events if any fault waits for one."""
+
+        async def inject_all(watcher: EventWatcher) -> None:
+            await together(injections)
+            watcher.stop()
+
+        return [inject_all(self._triggers.watcher), self._triggers.watcher.run()] if self._triggers else injections
 
     async def _inject(self, fault: PlannedFault) -> Fault:
         system, context, own = self._system, self._context, None
@@ -112,13 +134,19 @@ class Schedule(ABC):
             lambda text: self.active.update({fault.name: text}),
             self.timetable,
             own,
+            self._triggers,
         )
         self.active.pop(fault.name, None)
+        event = self._triggers.events.get(fault.name) if self._triggers else None
+        if fault.spec.follows_up and event is None:
+            self._left_out.append(f"the follow-up {fault.name} was left out: {injected.detail}")
+            return injected
         context.faults.append(
             replace(injected, preset=preset_of(fault.spec), detail=redacted(injected.detail, system.options))
         )
         if injected.took_effect and isinstance(context.cluster, PluginCluster):
-            self.injected.append(as_injected(fault, (injected.start_us - self._from_us) / 1e6, injected.held_s))
+            at_s = ((event.logged_us if event else injected.start_us) - self._from_us) / 1e6
+            self._injected.append((as_injected(fault, at_s, injected.held_s), event))
         if problem is not None and system.exits_cleanly:
             self.problems.append(problem)
         elif problem is not None and not (isinstance(context.cluster, PluginCluster) and context.cluster.unready):
@@ -161,7 +189,7 @@ class PlannedSchedule(Schedule):
             await self._inject(fault)
             self._healed.release()
 
-        return [one(fault) for fault in self._planned]
+        return self._watched([one(fault) for fault in self._planned])
 
     async def end_load(self) -> float:
         for _ in self._planned:
@@ -181,6 +209,7 @@ class PlannedSchedule(Schedule):
             writes_acknowledged=recorder.writes_acknowledged,
             operations_min=1 if is_scripted else OPERATIONS_MIN,
             overlapping_min=self._overlapping_min if self._is_real_time and not is_scripted else 1,
+            cut_short=self._triggers.cut_short if self._triggers else (),
         )
         return reasons_against(evidence)
 
@@ -194,6 +223,9 @@ class RotatingSchedule(Schedule):
 
     Each kind of fault must take effect at least once. Every second turn of a kind hits the leader. If the rotation's
     `overlap` is above 1, further faults begin in the first half of a turn.
+
+    If the rotation has `when`, a turn is a chain. Rare events such as elections occur only during a fault or the
+    recovery from it, so that is when a follow-up waits for its event. The next follow-up waits in the same way.
     """
 
     def __init__(self, system: System, scenario: Scenario, context: RunContext, workloads: Sequence[Workload]) -> None:
@@ -211,11 +243,14 @@ class RotatingSchedule(Schedule):
 
         No system survives the corruption of all copies, and a node need not notice its own before the next fault.
         """
+        self._event_kinds = scenario.event_kinds() if ANY_EVENT in self._rotation.when else self._rotation.when
+        built_in = (kind for kind in self._rotation.faults if kind not in system.own_faults())
+        self._follow_up_kinds = list(filter(may_follow_up, built_in))
         self._is_done = asyncio.Event()
         self.timetable = Timetable(extends_load=True)
 
     def injections(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._rotate()]
+        return self._watched([self._rotate()])
 
     async def end_load(self) -> float:
         await self._is_done.wait()
@@ -228,21 +263,74 @@ class RotatingSchedule(Schedule):
         return [f"{kind} never took effect: {detail}" for kind, detail in self._ineffective.items()]
 
     def left_unchecked(self) -> list[str]:
-        if self._rotation.overlap == 1 or self._has_overlapped:
-            return []
-        return ["no faults overlapped: those drawn would have spoiled each other's evidence"]
+        notes = []
+        if self._rotation.overlap > 1 and not self._has_overlapped:
+            notes.append("no faults overlapped: those drawn would have spoiled each other's evidence")
+        if self._triggers and not self._triggers.events:
+            reason = "no such event was drawn" if self._follow_up_kinds else "none of the faults can be a follow-up"
+            notes.append(f"no fault began at {' or '.join(self._rotation.when)}: {reason}")
+        return notes
 
     async def _rotate(self) -> None:
         await self._until_recovered()
-        for kind, overlap in self._turns():
+        for kind, is_alone in self._turns():
             await self._context.repair(self._system.ready_s)
             self._turns_of[kind] += 1
-            faults = await self._draw_turn(kind, overlap)
+            faults = await self._draw_turn(kind, 1 if is_alone else self._rotation.overlap)
             self._has_overlapped |= len(faults) > 1
-            await together(starmap(self._attempt, faults))
-            await self._context.repair(self._system.ready_s)
-            await self._until_recovered()
+            is_exclusive = is_alone or kind in self._system.own_faults() or declaration(kind).is_exclusive
+            if self._triggers and self._follow_up_kinds and faults and not is_exclusive:
+                await self._chain(faults, self._triggers)
+            else:
+                await together(starmap(self._attempt, faults))
+                await self._recover()
         self._is_done.set()
+
+    async def _recover(self, after: Sequence[asyncio.Task[None]] = ()) -> None:
+        if after:
+            await asyncio.wait(after)
+        await self._context.repair(self._system.ready_s)
+        await self._until_recovered()
+
+    async def _chain(self, faults: Sequence[tuple[str, PlannedFault]], triggers: LiveTriggers) -> None:
+        """Inject a turn's faults and a random number of follow-ups, and wait until the system has recovered."""
+        rng = random.Random(f"{faults[0][1].seed}/chain")
+        async with task_group() as group:
+            attempts = {fault.name: group.create_task(self._attempt(kind, fault)) for kind, fault in faults}
+            for _ in range(rng.randint(1, FOLLOW_UPS_MAX)):
+                seed = f"{self._scenario.seed}/follow-up/{self._count + 1}"
+                recovery = group.create_task(self._recover([*attempts.values()]))
+                drawn = group.create_task(self._draw_event(attempts, triggers, seed))
+                await asyncio.wait([recovery, drawn], return_when=asyncio.FIRST_COMPLETED)
+                if recovery.done() or self._is_restarting_crashed_node():
+                    drawn.cancel()
+                    return
+                recovery.cancel()  # or it would repair what the follow-up breaks
+                fault = self._follow_up(rng.choice(self._follow_up_kinds), drawn.result(), seed)
+                triggers.events[fault.name] = drawn.result()
+                attempts[fault.name] = group.create_task(self._attempt(fault.spec.nemesis, fault))
+        await self._recover()
+
+    def _is_restarting_crashed_node(self) -> bool:
+        """Return whether a node is down although no fault is active. Its restart must not be cancelled half-way."""
+        is_down = any(self._cluster.state(node) == "gone" for node in self._cluster.members)
+        return not self.active and (is_down or bool(self._cluster.unready))
+
+    async def _draw_event(
+        self, attempts: Mapping[str, asyncio.Task[None]], triggers: LiveTriggers, seed: str
+    ) -> WatchedEvent:
+        """Wait until these faults, given by name, are in place, and then for the event of the next follow-up."""
+        for name, attempt in attempts.items():
+            while name not in triggers.placed_us and not attempt.done():  # noqa: ASYNC110 # either may come first
+                await asyncio.sleep(POLL_S)
+        kinds, watcher = self._event_kinds, triggers.watcher
+        return await watcher.first(rare_trigger(self._cluster.nodes, kinds, watcher.rarest_s(kinds), f"{seed}/event"))
+
+    def _follow_up(self, kind: str, event: WatchedEvent, seed: str) -> PlannedFault:
+        self._count += 1
+        spec = draw_spec(kind, random.Random(seed), self._rotation.for_s)
+        spec = dataclasses.replace(spec, when=event.kind, follows_up=True)
+        return PlannedFault(f"{kind}-{self._count}", spec, (event.node,), (), 0.0, spec.for_s, seed)
 
     async def _attempt(self, kind: str, fault: PlannedFault) -> None:
         injected = await self._inject(fault)
@@ -256,20 +344,20 @@ class RotatingSchedule(Schedule):
         elif kind in self._ineffective:
             self._ineffective[kind] = injected.detail
 
-    def _turns(self) -> Iterator[tuple[str, int]]:
-        """Yield (kind of fault, maximum number of simultaneous faults) for each turn.
+    def _turns(self) -> Iterator[tuple[str, bool]]:
+        """Yield (kind of fault, whether it must run alone) for each turn.
 
         The kinds cycle until the load may end. Those that have had no effect then get up to `ATTEMPTS` more turns.
         """
         for kind in takewhile(lambda _: not self._is_over(), cycle(self._rotation.faults)):
-            yield kind, self._rotation.overlap
+            yield kind, False
         for kind in self._rotation.faults:
             for attempt in range(ATTEMPTS):
                 if kind not in self._ineffective:
                     break
                 if not self._candidates(kind) and MembershipChange.name in self._rotation.faults:
-                    yield MembershipChange.name, 1
-                yield kind, 1 if attempt or self._turns_of[kind] else self._rotation.overlap
+                    yield MembershipChange.name, True
+                yield kind, bool(attempt or self._turns_of[kind])
 
     def _candidates(self, kind: str) -> tuple[str, ...]:
         """Return the nodes that this kind of fault may hit."""

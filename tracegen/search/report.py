@@ -163,7 +163,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
         details = "\n".join(f"{name}: {_counts(row) or 'not run'}" for name, row in self.details.items())
         saved = f"; {counted(self.saved - len(self.saved_left), 'saved scenario')} among them" if self.saved else ""
         rows = {
-            "search": f"{self.system}, first seed {self.first_seed}, {self.seconds:.0f} s, {self.cpu_s:.0f} CPU-seconds",
+            "search": f"{self.system}, first seed {self.first_seed}, {self.seconds:.0f} s, {self.cpu_s:.0f} s of CPU",
             "runs": _counts(self.results) + saved,
             "faults": _counts(self.faults) or "none took effect",
             "coverage": self._coverage_text(),

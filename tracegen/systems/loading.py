@@ -108,6 +108,7 @@ def default_scenario(
     fault_s: float = Rotation.for_s,
     files: str = "",
     overlap: int = Rotation.overlap,
+    when: Sequence[str] = (),
     **clients: Any,
 ) -> Scenario:
     """Return a scenario for any plug-in, in which generic clients run while faults are injected in rotation.
@@ -120,6 +121,7 @@ def default_scenario(
         fault_s: The duration of each fault.
         files: A glob pattern of the files that bit_flip, truncate and rollback may damage, or "" for `data_files`.
         overlap: The maximum number of faults that are active at once.
+        when: The kinds of trace events at which follow-up faults begin, or ["any_event"] for all kinds.
         **clients: Fields of `ClientLoad`.
 
     Raises:
@@ -131,9 +133,10 @@ def default_scenario(
         faults = [kind for kind in system.faults if kind in system.own_faults() or not system.running_at]
     if files and not any(declaration(kind).needs is Capability.FILES for kind in faults if kind in PRESETS):
         raise HarnessError("--files is for bit_flip, truncate and rollback; add one of them to --faults")
-    rotation = Rotation(tuple(dict.fromkeys(faults)), fault_s, files, overlap)
+    rotation = Rotation(tuple(dict.fromkeys(faults)), fault_s, files, overlap, tuple(dict.fromkeys(when)))
     order = "In turn" if overlap == 1 else f"Up to {overlap} at once"
     description = f"{order}: {', '.join(rotation.faults)}." if faults else "No faults."
+    description += f" Follow-ups at {', '.join(rotation.when)}." if when else ""
     scenario = Scenario(
         system.name, description, duration_s=duration_s, rotation=rotation, clients=ClientLoad(**clients)
     )

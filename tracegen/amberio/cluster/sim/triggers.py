@@ -14,36 +14,13 @@ from typing import Final
 
 import msgspec
 
-from tracegen.amberio.cluster.sim.glitching import PROBABILITY_MAX
 from tracegen.amberio.cluster.sim.node import SimNode
 from tracegen.backends.sim.glitch import GLITCH, Glitch, Kind
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.events import LoggedEvent, planned_trigger
 
-ANY_EVENT_PERIOD_S: Final = 5.0
-"""The period in which each kind of event is drawn about once, for a fault that waits for any kind.
-
-A busy node logs about ten kinds of events, so such a fault waits about half a second.
-"""
 HOLDS: Final[tuple[Kind, ...]] = ("late_call", "late_call", "late_response")
-
-
-class LoggedEvent(msgspec.Struct):
-    """A line of a trace. `interval_s` is the time since the same node last logged an event of this kind."""
-
-    kind: str = msgspec.field(name="event")
-    node: str = ""
-    path: str | None = None
-    interval_s: float = 0.0
-
-    def is_drawn(self, rng: random.Random, period_s: float) -> bool:
-        """Return whether this event is randomly selected as a trigger.
-
-        Each kind of event of each node is selected about once in `period_s`, provided that it occurs that often.
-        """
-        return rng.random() < min(PROBABILITY_MAX, self.interval_s / period_s)
-
-
 _decode: Final = msgspec.json.Decoder(LoggedEvent).decode
 
 
@@ -63,12 +40,7 @@ class Triggers:
             node.on_line = partial(self._notify, node)
 
     async def next_event(self, nodes: Collection[str], kind: str, seed: str) -> tuple[str, str]:
-        rng = random.Random(seed)
-
-        def matches(event: LoggedEvent) -> bool:
-            return event.node in nodes and (event.kind == kind if kind else event.is_drawn(rng, ANY_EVENT_PERIOD_S))
-
-        event = await self._first(matches)
+        event = await self._first(planned_trigger(nodes, kind, seed))
         return event.node, event.kind
 
     async def nth_kind(self, count: int, path: str, hold_s: float) -> None:

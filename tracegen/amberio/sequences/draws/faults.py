@@ -10,12 +10,9 @@ from tracegen.amberio.sequences.draws.draw import Draw, draws
 from tracegen.core.nemesis import ANY_EVENT
 from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
 
+_WITH_TRIGGERS: Final = ("kill", "power_cut", "pause", "restart", "partition")
 _OF_ANY_CLUSTER: Final = (
-    "kill",
-    "power_cut",
-    "pause",
-    "restart",
-    "partition",
+    *_WITH_TRIGGERS,
     "one_way",
     "flap",
     "delay",
@@ -47,9 +44,9 @@ def _declare(name: str, weight: float, feature: str) -> None:
             "free_bytes": 0,
             "late_s": 0.5,
         }
-        if "when" in nemesis.parameters and draw.uses("triggers", 0.8):
+        if name in _WITH_TRIGGERS and draw.uses("triggers", 0.8):
             options["when"] = ANY_EVENT
-        elif nemesis.breaks_links:
+        elif nemesis.breaks_links or name not in _WITH_TRIGGERS:
             del options["when"]
         return {
             "target": "all" if nemesis.may_hit_all and draw.maybe() else "+".join(draw.some(nodes, draw.pick(1, 2))),
