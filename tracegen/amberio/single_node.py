@@ -1,6 +1,7 @@
 """One Amberio node as a throwaway S3 store, for runs that test something else."""
 
 import secrets
+from collections.abc import Mapping
 from pathlib import Path
 
 from tracegen.amberio.cluster.node_config import NodeSite, node_config, write_config
@@ -16,8 +17,8 @@ class SingleNode(System):
     workloads = faults = ()
     ready_s = Amberio.ready_s
 
-    def __init__(self) -> None:
-        super().__init__("amberio", Path(), {})
+    def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
+        super().__init__("amberio", folder, options)  # reports name the server, not the entry point
 
     def prepare(self, node: Node) -> None:
         site = NodeSite(node.name, *node.address, [str(node.data)], str(node.traces))

@@ -7,7 +7,7 @@ generations and no write ids. All other scenarios have Amberio's own tables (`sc
 import os
 import secrets
 import sys
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from email.utils import parsedate_to_datetime
@@ -38,6 +38,7 @@ from tracegen.amberio.cluster.probes import HEALTH, coordinator_of, reports_read
 from tracegen.amberio.cluster.upgrades import PREVIOUS, AmberioUpgrades, running_from, unpacked
 from tracegen.amberio.load.suite import workloads_of
 from tracegen.amberio.load.workload.exchange import refused
+from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.mutants.process import with_changes, write_changes
 from tracegen.amberio.mutants.start import PROGRAM
 from tracegen.amberio.scenarios.scenario import (
@@ -101,6 +102,7 @@ class Amberio(System):
     search_strategy = "tracegen.amberio.search.exploration:strategy_for"
     ready_s = 120.0
     simulator: str | None = "tracegen.amberio.targets.simulator:simulate_system"
+    shrinker = "tracegen.amberio.cli.shrink:shrink_simulated"
     program: Sequence[str] = (sys.executable, "-m", "impl.server")
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
@@ -127,6 +129,12 @@ class Amberio(System):
     @property
     def scenarios(self) -> Path:
         return SCENARIOS
+
+    def check_options(self) -> None:
+        catalogue.changes_of(self.mutants)
+
+    def builtin_mutants(self) -> Collection[str]:
+        return catalogue.names()
 
     def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
         is_black_box = reader.has("clients") or reader.has("rotation")

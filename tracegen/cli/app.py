@@ -12,7 +12,6 @@ from checker.cli.options import Strict, Verbose
 from checker.errors import CannotCheck
 from checker.progress import Notify, Progress
 from checker.verdict import Verdict
-from tracegen.amberio.single_node import SingleNode
 from tracegen.cli.options import CORES, AsJson, Runs, parse_faults, parse_options
 from tracegen.cli.run import exit_with
 from tracegen.cli.s3 import parse_target
@@ -24,10 +23,13 @@ from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.run import run_application
 from tracegen.systems.application.schedule import parse_schedule
 from tracegen.systems.application.search import SearchSettings
+from tracegen.systems.loading import load
 from tracegen.systems.s3.conformance import S3Endpoint
 from tracegen.systems.s3.wire import DEFAULT_REGION
 
 RUNS: Final = Path("runs/app")
+LOCAL_STORE: Final = "amberio_store"
+"""The plug-in that provides the S3 store if the user names no endpoint."""
 JOBS: Final = min(2 * CORES, 16)
 
 
@@ -154,7 +156,7 @@ async def check_application(
     command = ["tracegen", "app", str(description), *(word for pair in given + others if pair[1] for word in pair)]
     try:
         target = parse_target([endpoint] if endpoint else [], None, region, keys)
-        store = S3Endpoint(target.urls) if endpoint else SingleNode()
+        store = S3Endpoint(target.urls) if endpoint else load(LOCAL_STORE)
         async with open_application(description, options, python, notify) as application:
             run_paths = new_run(runs, application.description.name)
             return await run_application(application, settings, store, target, run_paths, command, notify)

@@ -5,8 +5,9 @@ Example: tracegen demo
 
 from typing import Final
 
-from checker.cli.program import ExitCodes, Groups, program
+from checker.cli.program import ExitCodes, program
 from checker.errors import CannotCheck
+from tracegen.cli.commands import plugin_commands
 from tracegen.core.errors import HarnessError
 from tracegen.core.host import require_linux
 
@@ -15,17 +16,6 @@ EXIT_CODES: Final = {
         "accepted (with --no-check: the run is evidence)",
         "refused: the output has the operations, the event or the problem that shows it",
         "no verdict: the scenario or plug-in is wrong, the system did not start or recover, or a fault had no effect",
-    ),
-    "scenarios": ExitCodes("done", "", "a scenario is unknown, its file has errors, or it could not be simulated"),
-    "demo": ExitCodes(
-        "accepted",
-        "refused, or a node misbehaved: the report says how",
-        "could not be run or checked",
-    ),
-    "mutants": ExitCodes(
-        "all caught, and the unmutated server passes",
-        "a mutant escaped, or a run fails without one: the output names it",
-        "some run could not be checked",
     ),
     "clean": ExitCodes("nothing is left", "", "the engine cannot be used"),
     "replay": ExitCodes(
@@ -37,11 +27,6 @@ EXIT_CODES: Final = {
         "a small scenario was written that fails, too (simulated: and TLC refuses it, if its trace is what is wrong)",
         "the small scenario was accepted when it was run once more",
         "nothing is wrong with the run, it cannot be run again, or the failure does not reproduce",
-    ),
-    "sim": ExitCodes(
-        "nothing was found (with --mutant: some seed shows it)",
-        "something was found: shrink the kept run (with --mutant: no seed shows it)",
-        "some run could not be executed or checked",
     ),
     "search": ExitCodes(
         "no run failed",
@@ -73,20 +58,16 @@ EXIT_CODES: Final = {
 """The exit codes of `tracegen`, one row for each command: for its help, and for `docs/reference/errors.md`."""
 
 
-GROUPS: Final[Groups] = {
+GROUPS: Final = {
     "Run a scenario": {
-        "demo": "tracegen.cli.run:demo_command",
         "run": "tracegen.cli.run:run_command",
-        "scenarios": "tracegen.amberio.cli.scenarios:scenarios_command",
     },
     "Search for bugs": {
-        "sim": "tracegen.amberio.cli.sim:sim_command",
         "search": "tracegen.cli.search:search_command",
         "soak": "tracegen.cli.soak:soak_command",
-        "mutants": "tracegen.amberio.cli.mutants:mutants_command",
     },
     "After a run": {
-        "replay": "tracegen.cli.soak:replay_command",
+        "replay": "tracegen.cli.replay:replay_command",
         "shrink": "tracegen.cli.shrink:shrink_command",
         "clean": "tracegen.cli.clean:clean_command",
     },
@@ -97,8 +78,18 @@ GROUPS: Final[Groups] = {
         "new-system": "tracegen.cli.run:new_system_command",
     },
 }
-PORTABLE: Final = ("s3", "new-system", "scenarios")
+PORTABLE: Final = {"s3", "new-system"}
 """The commands that do not need Linux, because they start no nodes."""
+
+
+def _add_plugin_commands() -> None:
+    """Add the commands of plug-ins to the tables above. A plug-in cannot replace a built-in command."""
+    for name, command in plugin_commands().items():
+        if name not in EXIT_CODES:
+            EXIT_CODES[name] = command.exit_codes
+            GROUPS.setdefault(command.heading, {})[name] = command.location
+            if command.is_portable:
+                PORTABLE.add(name)
 
 
 def _admit(command: str) -> None:
@@ -106,4 +97,5 @@ def _admit(command: str) -> None:
         require_linux(f"`tracegen {command}`")
 
 
+_add_plugin_commands()
 app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError, CannotCheck), "tracegen: {}".format, _admit)

@@ -7,7 +7,6 @@ from typing import Annotated, Final
 
 import typer
 
-from tracegen.amberio.mutants.catalogue import changes_of
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import OVERLAP_MAX
 
@@ -83,15 +82,13 @@ Trusted = Annotated[
 def parse_options(assignments: list[str] | None, mutants: list[str] | None = None) -> dict[str, str]:
     """Return a plug-in's options by name, from the values of `--set NAME=VALUE` and `--mutant`.
 
-    The mutants become the option "mutant", one on each line. Raises HarnessError if an assignment has no "=", or if a
-    mutant cannot be applied.
+    The mutants become the option "mutant", one on each line. Raises HarnessError if an assignment has no "=".
     """
     for each in assignments or ():
         if "=" not in each:
             raise HarnessError(f"--set is {each!r}; use NAME=VALUE")
     options = dict(each.split("=", 1) for each in assignments or ())
     if mutants:
-        changes_of(mutants)
         options["mutant"] = "\n".join(mutants)
     return options
 

@@ -1,4 +1,4 @@
-"""The commands that run one scenario (`tracegen run` and `demo`) or create a plug-in (`new-system`)."""
+"""The commands that run one scenario (`tracegen run`) or create a plug-in (`new-system`)."""
 
 import re
 import shutil
@@ -25,7 +25,6 @@ from tracegen.cli.options import (
     OVERLAP_HELP,
     RUNS,
     AsJson,
-    Backend,
     Keep,
     Mutants,
     Options,
@@ -161,16 +160,6 @@ def run_command(
             echo(describe_times(report.stages))
         echo(summary_line("run", str(run_paths.root)))
     raise typer.Exit(UNCHECKED if report.inadequate else REFUSED if report.problems else ACCEPTED)
-
-
-def demo_command(
-    backend: Backend = "process", seed: Seed = None, runs: Runs = RUNS, keep: Keep = False, is_verbose: Verbose = False
-) -> None:
-    """Break a three-node cluster, and have TLC check the run.
-
-    Example: tracegen demo
-    """
-    run_command("demo", backend=backend, seed=seed, runs=runs, keep=keep, is_verbose=is_verbose)
 
 
 def new_system_command(

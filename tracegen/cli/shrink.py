@@ -1,33 +1,24 @@
 """`tracegen shrink`: turns a failing run into a small scenario that fails in the same way."""
 
-import asyncio
+import pkgutil
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
 
 from checker.progress import Progress
-from checker.report import as_text
 from checker.report.summary import summary_line
 from checker.terminal import echo
-from checker.verdict import ACCEPTED, RUN
-from tracegen.amberio.search.shrink.recorded import require_trusted
-from tracegen.amberio.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
-from tracegen.amberio.system import execute_on
-from tracegen.amberio.targets.case import findings
 from tracegen.cli.options import Options, SystemName, Trusted, parse_options
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
-from tracegen.runner.checking import verify
 from tracegen.runner.report import read_report
-from tracegen.search.replay import system_of
+from tracegen.search.replay import require_trusted, system_of
 from tracegen.search.shrink import rerunning
-from tracegen.systems.loading import DEFAULT
-
-AGAIN: Final = "shrunk"
+from tracegen.systems.loading import DEFAULT, load
 
 
 def shrink_command(
@@ -46,7 +37,7 @@ def shrink_command(
             max=24 * 3600,
             metavar="SECONDS",
             help="Look for a smaller scenario for this long. The original and the result run at least once.",
-            show_default=f"{rerunning.BUDGET_S:g}; simulated, {BUDGET_S:g}",
+            show_default=f"{rerunning.BUDGET_S:g}; simulated, the plug-in's choice",
         ),
     ] = None,
     tries: Annotated[
@@ -81,27 +72,10 @@ def shrink_command(
         new_system = partial(system_of, run_paths, system, parse_options(options, trusted))
         _rerun(run_paths, new_system, tries, seconds or rerunning.BUDGET_S, file)
         return
-    with Progress("shrinking") as progress:
-        shrunk = shrink(run_paths, seconds or BUDGET_S, progress.notify)
-    write(shrunk, file)
-    echo("\n".join(summary_of(shrunk, file)))
-    if check:
-        raise typer.Exit(_confirm(shrunk, RunPaths(run / AGAIN)))
-
-
-def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
-    """Return lines that say how far a run was shrunk, what happens in the result, and why it fails.
-
-    `file` is the path to which the small scenario was written.
-    """
-    small = shrunk.scenario
-    return [
-        f"{shrunk.operations_before:,} operations and {shrunk.faults_before} faults shrank to {len(small.operations)} "
-        f"and {len(small.faults)}, on {small.cluster.nodes} nodes ({shrunk.runs} runs, {shrunk.seconds:.1f} s): {file}",
-        "",
-        *shrunk.timeline,
-        *findings(shrunk.verdict),
-    ]
+    plugin = load(system or DEFAULT)
+    if plugin.shrinker is None:
+        raise HarnessError(f"{plugin.name} cannot shrink simulated runs; name the run's own plug-in with --system")
+    raise typer.Exit(pkgutil.resolve_name(plugin.shrinker)(run_paths, file, seconds, check))
 
 
 def _rerun(run_paths: RunPaths, new_system: Callable[[], System], tries: int, budget_s: float, file: Path) -> None:
@@ -122,22 +96,3 @@ def _rerun(run_paths: RunPaths, new_system: Callable[[], System], tries: int, bu
     echo("\n".join(lines))
     if not reduction.rate.failures:
         raise HarnessError("the result did not fail again when it was measured; raise --tries")
-
-
-def _confirm(shrunk: Shrunk, run_paths: RunPaths) -> int:
-    """Simulate the small scenario once more, print its verdict, and return the command's exit code.
-
-    The code is 1 if the checker accepts a run whose trace or history was refused during shrinking, and otherwise 0.
-    """
-    if run_paths.root.exists():
-        raise HarnessError(f"{run_paths.root}: already exists; remove it, or use --no-check")
-    small = shrunk.scenario
-
-    async def again() -> int:
-        await execute_on("sim", small, small.seed, run_paths, mutants=shrunk.mutants)
-        verdict = await verify(run_paths)
-        echo(as_text(verdict))
-        needs_tlc = any(check != RUN for check in shrunk.verdict.refused_by)
-        return 1 if needs_tlc and verdict.exit_code == ACCEPTED else 0
-
-    return asyncio.run(again())

@@ -1,4 +1,4 @@
-"""The commands that run random scenarios for a time (`tracegen soak`) and repeat kept runs (`replay`)."""
+"""`tracegen soak`: runs random scenarios for a time."""
 
 import asyncio
 import sys
@@ -6,7 +6,6 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from functools import partial
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -14,7 +13,6 @@ import typer
 from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
-from tracegen.amberio.search.shrink.recorded import require_trusted
 from tracegen.amberio.search.soak import PLUGIN_OVERLAP, SoakMetrics, SoakResult, soak
 from tracegen.cli.options import (
     OVERLAP_HELP,
@@ -26,13 +24,11 @@ from tracegen.cli.options import (
     Runs,
     SystemBackend,
     SystemName,
-    Trusted,
     parse_faults,
     parse_options,
 )
 from tracegen.core.scenario import OVERLAP_MAX
 from tracegen.runner.backends import check_backend
-from tracegen.search.replay import check_again, run_again, runs_below, system_of
 from tracegen.systems.loading import DEFAULT, load
 
 
@@ -93,44 +89,6 @@ def soak_command(
     if results["failed"]:
         raise typer.Exit(REFUSED)
     raise typer.Exit(ACCEPTED if results["accepted"] and not results["not made"] else UNCHECKED)
-
-
-def replay_command(
-    runs: Annotated[
-        list[Path],
-        typer.Argument(metavar="RUN", help="The directories of runs, or directories that contain many runs."),
-    ],
-    check_only: Annotated[
-        bool,
-        typer.Option(
-            "--check-only", help="Check the recorded runs with the current spec and checker, without running them."
-        ),
-    ] = False,
-    trusted: Trusted = None,
-    system: SystemName = None,
-    options: Options = None,
-) -> None:
-    """Repeat kept runs, and compare the verdicts.
-
-    Each gets the same scenario, seed, faults and backend. In the simulator the same happens again, event by event. On
-    real nodes the timing differs, and so may the result. For a run of a plug-in, repeat its --system and --set.
-
-    Example: tracegen replay runs/soak/soak-kill-one-17
-             tracegen replay runs/soak --check-only
-    """
-    found, changed = runs_below(runs), 0
-    for number, run_paths in enumerate(found, start=1):
-        with Progress(f"{run_paths.root}, {number} of {len(found)}") as progress:
-            loaded = system_of(run_paths, system, parse_options(options)) if system or options else None
-            if check_only:
-                one = asyncio.run(check_again(run_paths, loaded))
-            else:
-                require_trusted(run_paths, trusted or ())
-                one, _ = asyncio.run(run_again(run_paths, progress.notify, loaded))
-        changed += one.now != (one.was or "accepted")
-        echo(f"{one.run}: {f'was {one.was}, is ' if one.was else ''}{one.now}{f' ({one.why})' if one.why else ''}")
-    echo(f"{len(found)} runs, {changed} with another verdict")
-    raise typer.Exit(REFUSED if changed else ACCEPTED)
 
 
 async def _counted(soaking: AsyncIterator[SoakResult], address: str) -> AsyncIterator[SoakResult]:

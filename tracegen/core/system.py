@@ -353,6 +353,12 @@ class System:
     The function takes (system, scenario, run paths, notify), calls the runner's `execute` with a simulated cluster, and
     returns the `RunReport`.
     """
+    shrinker: str | None = None
+    """The "module:function" with which `tracegen shrink` reduces a simulated run, or None if there is none.
+
+    The function takes (run paths, the file for the small scenario, a budget in seconds or None, whether to run the
+    result once more), prints its result, and returns the command's exit code.
+    """
 
     cluster: Mapping[str, Node] = {}
     """All nodes, helpers and spares by name. The harness sets it before it prepares the first one."""
@@ -510,6 +516,13 @@ class System:
         return {}
 
     # The rest is for systems with scenario tables, workloads or checkers of their own.
+
+    def check_options(self) -> None:
+        """Raise `HarnessError` if an option cannot be used. The harness calls this when it loads the plug-in."""
+
+    def builtin_mutants(self) -> Collection[str]:
+        """Return the names of the deliberate bugs that come with the plug-in, which a saved run is trusted to name."""
+        return ()
 
     def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
         """Read a scenario file's tables about the cluster and the load, and return the scenario with them added.

@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,7 +11,6 @@ import msgspec
 from checker.progress import Notify
 from checker.run_file import RunFile
 from checker.verdict import Verdict
-from tracegen.amberio.system import Amberio
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
@@ -61,16 +60,31 @@ def system_of(run_paths: RunPaths, name: str | None = None, options: Mapping[str
 
     Plug-ins and their options can execute code, so they are never taken from the run's own files. Unless the run used
     Amberio without options, the user must name the plug-in in `name` and repeat the recorded `options`.
+    A run of Amberio gets its recorded mutants, so call `require_trusted` first.
 
     Raises:
         HarnessError: The plug-in is not named, or the options differ. The message shows the flags to give.
     """
-    named, recorded = system_named_in(run_paths.scenario) if run_paths.scenario.exists() else (DEFAULT, {})
-    given = {key: redacted(value, options or {}) for key, value in (options or {}).items()}
-    if (name is None and named != DEFAULT) or given != recorded:
-        words = shlex.join([f"--system={named}", *(f"--set={key}={value}" for key, value in recorded.items())])
-        raise HarnessError(f"{run_paths.root} was run with a plug-in, which is code; if you trust it, give {words}")
-    return load(name or DEFAULT, options) if name or options else Amberio.with_mutants(read_report(run_paths).mutants)
+    _require_named(run_paths, name, options)
+    if name or options:
+        return load(name or DEFAULT, options)
+    return load(DEFAULT, {"mutant": "\n".join(read_report(run_paths).mutants)})
+
+
+def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
+    """Check that each mutant of a saved run is built in, or is one of the `files` that the user has named.
+
+    A mutant's file is code, and the run may come from an untrusted source.
+
+    Raises:
+        HarnessError: The run names another mutant, or its `run.json` cannot be read.
+    """
+    for name in read_report(run_paths).mutants:
+        if name not in files and name not in load(DEFAULT).builtin_mutants():
+            raise HarnessError(
+                f"{run_paths.run} names a mutant's file, which is code; "
+                f"if you trust it, add --mutant {shlex.quote(name)}"
+            )
 
 
 async def check_again(run_paths: RunPaths, system: System | None = None) -> ReplayResult:
@@ -82,7 +96,9 @@ async def check_again(run_paths: RunPaths, system: System | None = None) -> Repl
     if system is None and (RunFile.read(run_paths.root).manifest or not run_paths.scenario.exists()):
         verdict = await verify(run_paths)
     else:
-        system = system or system_of(run_paths)
+        if system is None:
+            _require_named(run_paths, None, None)
+            system = load(DEFAULT)  # without the run's mutants, which nobody has vouched for
         verdict = await check(suite_of(system, scenario_of(system, run_paths)).checkers, run_paths, system.options)
     return ReplayResult(str(run_paths.root), was, verdict.status, why=first_reason(verdict))
 
@@ -127,6 +143,15 @@ def failure_of(verdict: Verdict) -> str:
     A run that merely exercised too little to count as evidence has not failed.
     """
     return first_reason(verdict) if verdict.status == "refused" else ""
+
+
+def _require_named(run_paths: RunPaths, name: str | None, options: Mapping[str, str] | None) -> None:
+    """Raise `HarnessError` unless the user has named the plug-in of a saved run, and repeated its options."""
+    named, recorded = system_named_in(run_paths.scenario) if run_paths.scenario.exists() else (DEFAULT, {})
+    given = {key: redacted(value, options or {}) for key, value in (options or {}).items()}
+    if (name is None and named != DEFAULT) or given != recorded:
+        words = shlex.join([f"--system={named}", *(f"--set={key}={value}" for key, value in recorded.items())])
+        raise HarnessError(f"{run_paths.root} was run with a plug-in, which is code; if you trust it, give {words}")
 
 
 def _verdict(run_paths: RunPaths) -> str:

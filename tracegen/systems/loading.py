@@ -50,6 +50,7 @@ def load(system: str, options: Mapping[str, str] | None = None) -> System:
         else:
             loaded = _only_system(_module(source))(name, source.parent, options or {})
         _validate(loaded)
+        loaded.check_options()
         loaded.source = str(Path(system).resolve()) if _file(Path(system)) else system
     except HarnessError:
         raise

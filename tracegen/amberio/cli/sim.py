@@ -12,6 +12,7 @@ from rich.console import Console
 from checker.progress import Progress
 from checker.report import as_junit
 from checker.terminal import Terminal, echo, echo_json
+from tracegen.amberio.cli.shrink import summary_of
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.mutants.process import call_with
 from tracegen.amberio.search.coverage import features, ranked
@@ -21,7 +22,6 @@ from tracegen.amberio.search.tally import SearchTally, failure_lines
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import TARGETS, cases_of, find_target
 from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs, Seeds, parse_seeds
-from tracegen.cli.shrink import summary_of
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 

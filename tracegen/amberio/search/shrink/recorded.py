@@ -4,18 +4,14 @@ It is read from the run directory, so runs of any backend can be repeated. The f
 its own. The liveness writes that follow them are kept, as ordinary operations.
 """
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
-
-import msgspec
+from typing import Final
 
 from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation, read_operations
 from tracegen.amberio.load.workload.final import FINAL_WRITERS
 from tracegen.amberio.load.workload.prefill import BEFORE, FIRST
-from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.operations import CONDITION_OF, RETRIES_MAX, Listed
 from tracegen.amberio.scenarios.scenario import AmberioScenario, LoadShape
@@ -26,34 +22,6 @@ from tracegen.faults.schedule import PlannedFault, plan
 from tracegen.runner.report import read_faults, read_report
 
 FINAL_CLIENT: Final = "final-"
-T = TypeVar("T")
-
-
-class _Mutants(msgspec.Struct):
-    mutants: tuple[str, ...] = ()
-
-
-def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
-    """Check that each mutant of a saved run is built in, or is one of the `files` that the user has named.
-
-    A mutant's file is code, and the run may come from an untrusted source.
-
-    Raises:
-        HarnessError: The run names another mutant, or its `run.json` cannot be read.
-    """
-    for name in _read(run_paths, _Mutants).mutants:
-        if name not in files and name not in catalogue.names():
-            raise HarnessError(
-                f"{run_paths.run} names a mutant's file, which is code; "
-                f"if you trust it, add --mutant {shlex.quote(name)}"
-            )
-
-
-def _read(run_paths: RunPaths, kind: type[T]) -> T:
-    try:
-        return msgspec.json.decode(run_paths.run.read_bytes(), type=kind)
-    except (OSError, msgspec.MsgspecError) as error:
-        raise HarnessError(f"{run_paths.root} is not the directory of a run: {error}") from error
 
 
 def recorded(run_paths: RunPaths) -> AmberioScenario:
