@@ -141,7 +141,7 @@ week: .venv/.ready  ## an operator's week on containers, under load, in MINUTES=
 	$(BIN)/python -m integration.week --minutes $(MINUTES) --only "$(STEPS)"
 
 containers: .venv/.ready  ## fifty runs in containers: check for leftovers; measure runs per hour and startup time
-	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py
+	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/amberio/tests/test_docker_left.py
 
 ##@ Experimental components
 
@@ -176,7 +176,7 @@ bench-peers: .venv/.ready  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW an
 ##@ Release
 
 image: .venv/.ready  ## build the image, amberio and amberio:VERSION, with Docker (a minute or two)
-	$(BIN)/python -m tracegen.backends.docker.images amberio
+	$(BIN)/python -m tracegen.amberio.cluster.images.build amberio
 
 dist: docs image  ## build a release in build/dist: source archive, wheel, image, manual, and their SHA256SUMS
 	version=$$($(BIN)/amberio --version | cut -d ' ' -f 2)

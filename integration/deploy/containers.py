@@ -7,8 +7,8 @@ from functools import cache
 from pathlib import Path
 
 from integration.support.cluster import PROGRAM, Nodes
+from tracegen.amberio.cluster.images.build import release_image
 from tracegen.backends.docker import engine
-from tracegen.backends.docker.images import release_image
 from tracegen.backends.tests.engine import need_docker
 
 IMAGE_USER = 10001

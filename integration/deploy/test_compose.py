@@ -23,8 +23,8 @@ from impl.server.config_file import read_tree, settings_of
 from integration.deploy.containers import need_image
 from integration.support.cluster import BLOBS, wait_until
 from integration.support.packages import ROOT, from_conda_forge, need
+from tracegen.amberio.tests.images import need_engine
 from tracegen.backends.spawning import free_ports
-from tracegen.backends.tests.engine import need_engine
 
 CONFIG = "/etc/amberio/config.yaml"
 TIMEOUT_S = 300.0

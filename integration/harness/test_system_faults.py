@@ -14,10 +14,10 @@ import pytest
 
 from checker.history import read_history
 from integration.support.packages import need
+from tracegen.amberio.tests.images import need_engine
 from tracegen.amberio.tests.stub import running
 from tracegen.backends.docker.engine import RunLabel, connect, left_by
 from tracegen.backends.process import ProcessCluster
-from tracegen.backends.tests.engine import need_engine
 from tracegen.clients.generators import GENERATORS
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Address, Client, ClientSession, ContainerOptions, Node, System

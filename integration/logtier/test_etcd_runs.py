@@ -11,7 +11,7 @@ from checker.history import read_history
 from checker.verdict import Verdict
 from integration.support.registries import need_servers
 from tracegen.amberio.mutants.catalogue import changes_of
-from tracegen.backends.tests.engine import need_engine
+from tracegen.amberio.tests.images import need_engine
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClientLoad, Rotation
 from tracegen.runner.run import run

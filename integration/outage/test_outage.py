@@ -11,7 +11,7 @@ from integration.outage.jobs import five_jobs
 from integration.outage.scenario import run_outage
 from tracegen.amberio import CACHE_MANIFEST_NAME
 from tracegen.amberio.cluster.checking import check_log
-from tracegen.backends.tests.engine import need_engine
+from tracegen.amberio.tests.images import need_engine
 from tracegen.core.run_paths import RunPaths
 
 pytestmark = pytest.mark.containers

@@ -23,8 +23,8 @@ from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
 from integration.support.cluster import server
 from integration.support.packages import ROOT, from_conda_forge
 from integration.support.wheels import build_wheel, copy_of_tree, tracked
+from tracegen.amberio.tests.images import need_engine
 from tracegen.backends.spawning import free_ports
-from tracegen.backends.tests.engine import need_engine
 from tracegen.cli.ci_job import SUMMARY
 
 pytestmark = pytest.mark.gate

@@ -13,7 +13,7 @@ from integration.week.__main__ import run
 from integration.week.clients import ABSENT, Ledger
 from integration.week.monitoring import accelerated
 from integration.week.resources import SAMPLES_MIN, Resource
-from tracegen.backends.tests.engine import need_engine
+from tracegen.amberio.tests.images import need_engine
 
 MEMORY = Resource("memory", "", allowance=4)
 COUNTS = st.integers(300, 2000)

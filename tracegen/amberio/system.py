@@ -250,7 +250,7 @@ class Amberio(System):
         return NodeSite(node.name, *node.address, disks, str(node.traces))
 
     def _use_containers(self, needs_faketime: bool, notify: Notify) -> None:
-        from tracegen.backends.docker.images import images  # late: only this backend needs its libraries
+        from tracegen.amberio.cluster.images.build import images  # late: only this backend needs its libraries
 
         with closing(connect()) as client:
             built = images(client, notify)

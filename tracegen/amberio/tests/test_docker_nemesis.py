@@ -12,9 +12,9 @@ import pytest
 from checker.history import Fault
 from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape
 from tracegen.amberio.system import Amberio
+from tracegen.amberio.tests.images import need_engine
 from tracegen.backends.docker.cluster import MachineCluster
 from tracegen.backends.docker.machine import FilteredWire, VolumeDisk
-from tracegen.backends.tests.engine import need_engine
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.history import Recorder, RunClock
 from tracegen.core.nemesis import FaultSpec

@@ -14,8 +14,8 @@ import pytest
 from integration.support.cluster import wait_until
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.system import execute_on
+from tracegen.amberio.tests.images import need_engine
 from tracegen.backends.docker.engine import HARNESS, RUN, RunLabel, connect, left_by
-from tracegen.backends.tests.engine import need_engine
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
 from tracegen.runner.report import read_faults

@@ -13,7 +13,7 @@ from tracegen.amberio.scenarios.generator import extensions
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.system import execute_on
 from tracegen.amberio.targets.case import Case
-from tracegen.backends.tests.engine import need_engine
+from tracegen.amberio.tests.images import need_engine
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
 from tracegen.runner.scenario_file import to_toml

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 RUN: Final = "org.amberio.run"
 HARNESS: Final = "org.amberio.harness"
 IMAGE: Final = "org.amberio.image"
-"""The Docker label that identifies Amberio's images. `Libraries.Dockerfile` sets it."""
+"""The Docker label that identifies the images that the harness builds. Their Dockerfiles set it."""
 RESPONSE_S: Final = 120
 """The timeout of a request to the Docker engine. It is long because an engine under load can be slow."""
 INSTEAD: Final = "or use --backend process"

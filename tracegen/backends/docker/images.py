@@ -1,17 +1,9 @@
-"""The building of Docker images: the release image for users, and the images that the harness runs.
-
-A server image puts Amberio's code (`Node.Dockerfile`) on top of its dependencies (`Libraries.Dockerfile`). The release
-image includes the server's extras and the checker. The node image for runs is smaller, and the rig image adds the
-harness's tools to it (`Rig.Dockerfile`). The machines of other systems' nodes have their own image
-(`Machine.Dockerfile`).
+"""Builds Docker images from recipes, such as the image for the machines of nodes (`Machine.Dockerfile`).
 
 Each image is tagged with a digest of its sources, and built if it is missing. The base is a slim Python image. If that
 cannot be pulled, `debian-base.sh` builds a base from Debian's packages, and the user is informed.
-
-    python -m tracegen.backends.docker.images [NAME]    # builds the image for users, as NAME and NAME:VERSION
 """
 
-import fcntl
 import hashlib
 import io
 import os
@@ -20,10 +12,8 @@ import subprocess
 import sys
 import tarfile
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from importlib import metadata
 from pathlib import Path
 from textwrap import shorten
 from typing import TYPE_CHECKING, Final
@@ -31,11 +21,11 @@ from typing import TYPE_CHECKING, Final
 from packaging.requirements import Requirement
 from uv import find_uv_bin
 
-from checker.progress import Notify, Progress
+from checker.progress import Notify
 from checker.resources import package_directory
 from checker.terminal import echo
-from tracegen.backends.docker import requirements
-from tracegen.backends.docker.engine import connect, engine_errors
+from tracegen.backends.docker.engine import engine_errors
+from tracegen.backends.docker.packages import installed_versions
 from tracegen.core.errors import HarnessError
 
 if TYPE_CHECKING:
@@ -46,7 +36,6 @@ SLIM: Final = "python:3.11-slim"
 FROM_DEBIAN: Final = "amberio-base:bookworm"
 BASE_VARIABLE: Final = "AMBERIO_BASE_IMAGE"
 BUILD_S: Final = 900
-_SCRIPT: Final = "#!/usr/bin/env python3\nfrom {module} import {function}\nraise SystemExit({function}())\n"
 _PLATFORMS: Final = {"amd64": "x86_64", "arm64": "aarch64"}
 _MANYLINUX: Final = "manylinux_2_36"
 """The newest platform tag of wheels that Debian 12 can use."""
@@ -54,19 +43,7 @@ _FROM_PIP: Final = {"UV_DEFAULT_INDEX": "PIP_INDEX_URL", "UV_FIND_LINKS": "PIP_F
 
 
 @dataclass(frozen=True)
-class Images:
-    """The names of a run's Docker images: `node` has the server, and `rig` adds the harness's tools to it.
-
-    `digest` is the id of the node image, which the report states.
-    """
-
-    node: str
-    rig: str
-    digest: str
-
-
-@dataclass(frozen=True)
-class _Recipe:
+class ImageRecipe:
     """The inputs of an image build.
 
     `files` maps each name in the build context to a path or to content. `packages` are the Python packages to install,
@@ -83,44 +60,8 @@ class _Recipe:
 
     @property
     def pins(self) -> str:
-        versions = requirements.installed_versions(self.packages)
+        versions = installed_versions(self.packages)
         return "".join(f"{name}=={version}\n" for name, version in versions.items())
-
-
-def images(client: "DockerClient", notify: Notify) -> Images:
-    """Return the node image and the rig image for the installed Amberio, and build them if they are missing.
-
-    `notify` receives progress messages.
-
-    Raises:
-        HarnessError: Docker is unusable, or a build failed.
-    """
-    with _building(notify):
-        node = node_image(client, notify)
-        files = {"Dockerfile": FILES / "Rig.Dockerfile"}
-        recipe = _Recipe("rig", node, files, requirements.of_rig(), requirements.of_node(), uses_apt=True)
-        rig = _built(client, recipe, notify)
-    with engine_errors():
-        return Images(node, rig, str(client.images.get(node).id))
-
-
-def node_image(client: "DockerClient", notify: Notify) -> str:
-    """Return the name of the image for Amberio's nodes in a run, and build it if it is missing.
-
-    Raises:
-        HarnessError: Docker is unusable, or the build failed.
-    """
-    return _server_image(client, notify, "node", requirements.of_node(), ("impl",))
-
-
-def release_image(client: "DockerClient", notify: Notify) -> str:
-    """Return the name of the image for users, with the server and the checker, and build it if it is missing.
-
-    Raises:
-        HarnessError: Docker is unusable, or the build failed.
-    """
-    with _building(notify):
-        return _server_image(client, notify, "release", requirements.of_release(), ("impl", "checker", "amberio_spec"))
 
 
 def machine_image(client: "DockerClient", notify: Notify) -> str:
@@ -130,45 +71,10 @@ def machine_image(client: "DockerClient", notify: Notify) -> str:
         HarnessError: Docker is unusable, or the build failed.
     """
     files = {"Dockerfile": FILES / "Machine.Dockerfile"}
-    return _built(client, _Recipe("machine", _base(client, notify), files, uses_apt=True), notify)
+    return built_image(client, ImageRecipe("machine", base_image(client, notify), files, uses_apt=True), notify)
 
 
-@contextmanager
-def _building(notify: Notify) -> Iterator[None]:
-    with (FILES / "Node.Dockerfile").open() as lock:
-        notify("waiting for another process that builds the images")
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        notify("looking for the images")
-        yield
-
-
-def _server_image(
-    client: "DockerClient", notify: Notify, name: str, libraries: Sequence[Requirement], own: Sequence[str]
-) -> str:
-    """Return the name of an image with the libraries, the Amberio packages in `own`, and their commands.
-
-    The image is built if it is missing.
-    """
-    below = _Recipe(
-        f"{name}-libraries", _base(client, notify), {"Dockerfile": FILES / "Libraries.Dockerfile"}, libraries
-    )
-    installed = metadata.distribution("amberio")
-    described = f"Metadata-Version: 2.1\nName: amberio\nVersion: {installed.version}\n"
-    files: dict[str, Path | bytes] = {
-        "Dockerfile": FILES / "Node.Dockerfile",
-        f"root/opt/amberio/amberio-{installed.version}.dist-info/METADATA": described.encode(),
-    }
-    for package in own:
-        files |= _files_below(package_directory(package), f"root/opt/amberio/{package}")
-    for command in installed.entry_points.select(group="console_scripts"):
-        if command.module.partition(".")[0] in own:
-            script = _SCRIPT.format(module=command.module, function=command.attr)
-            files[f"root/usr/local/bin/{command.name}"] = script.encode()
-    labels = {"org.opencontainers.image.version": installed.version}
-    return _built(client, _Recipe(name, _built(client, below, notify), files, labels=labels), notify)
-
-
-def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
+def built_image(client: "DockerClient", recipe: ImageRecipe, notify: Notify) -> str:
     """Build the image of a recipe unless it already exists, and return its name."""
     tag = f"amberio-{recipe.name}:{_digest(client, recipe)}"
     if _is_there(client, tag):
@@ -181,7 +87,7 @@ def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
         files = dict(recipe.files)
         if recipe.packages:
             step("installing its packages")
-            files |= _files_below(_install(recipe, _target(client, recipe.base), Path(scratch)), "packages")
+            files |= files_below(_install(recipe, _target(client, recipe.base), Path(scratch)), "packages")
         step("sending its files to the engine")
         with tarfile.open(fileobj=context, mode="w", format=tarfile.GNU_FORMAT) as archive:
             for name, file in files.items():
@@ -201,12 +107,12 @@ def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
     return tag
 
 
-def _install(recipe: _Recipe, target: "_Target", scratch: Path) -> Path:
+def _install(recipe: ImageRecipe, target: "_Target", scratch: Path) -> Path:
     """Install the recipe's Python packages into a new directory below `scratch`, and return the directory."""
     wanted, resolved, packages = scratch / "wanted.in", scratch / "resolved.txt", scratch / "packages"
     wanted.write_text("".join(f"{each}\n" for each in recipe.packages))
     resolved.write_text(recipe.pins)  # uv keeps the versions in its output file, if the image's Python can have them
-    omitted = [f"--no-emit-package={name}" for name in requirements.installed_versions(recipe.base_packages)]
+    omitted = [f"--no-emit-package={name}" for name in installed_versions(recipe.base_packages)]
     options = [
         *("--quiet", "--only-binary=:all:", f"--python={sys.executable}", f"--python-version={target.python}"),
         f"--python-platform={target.platform}-{_MANYLINUX}",
@@ -226,7 +132,7 @@ def _install(recipe: _Recipe, target: "_Target", scratch: Path) -> Path:
     return packages
 
 
-def _digest(client: "DockerClient", recipe: _Recipe) -> str:
+def _digest(client: "DockerClient", recipe: ImageRecipe) -> str:
     """Return a short hash of an image's inputs: the id of its base, its package versions and its files."""
     with engine_errors():
         digest = hashlib.sha256(f"{client.images.get(recipe.base).id}\0{recipe.pins}".encode())
@@ -235,7 +141,7 @@ def _digest(client: "DockerClient", recipe: _Recipe) -> str:
     return digest.hexdigest()[:12]
 
 
-def _files_below(folder: Path, prefix: str) -> dict[str, Path]:
+def files_below(folder: Path, prefix: str) -> dict[str, Path]:
     """Return a folder's files, except tests and bytecode, keyed by "PREFIX/RELATIVE_PATH"."""
     names = (file.relative_to(folder) for file in sorted(folder.rglob("*")) if file.is_file())
     return {f"{prefix}/{name}": folder / name for name in names if not {"tests", "__pycache__"} & set(name.parts)}
@@ -256,7 +162,7 @@ def _add(archive: tarfile.TarFile, name: str, file: Path | bytes) -> None:
 # -- base images
 
 
-def _base(client: "DockerClient", notify: Notify) -> str:
+def base_image(client: "DockerClient", notify: Notify) -> str:
     """Return the name of the base image, after pulling or building it if necessary."""
     wanted = os.environ.get(BASE_VARIABLE)
     for name in (wanted,) if wanted else (SLIM, FROM_DEBIAN):
@@ -310,23 +216,3 @@ def _is_there(client: "DockerClient", name: str) -> bool:
         except ImageNotFound:
             return False
         return True
-
-
-def main() -> int:
-    """Build the release image, tag it with the version and as "latest", and return the exit code (2 on failure)."""
-    name, version = sys.argv[1] if len(sys.argv) > 1 else "amberio", metadata.version("amberio")
-    try:
-        client = connect()
-        with Progress() as progress, engine_errors():
-            image = client.images.get(release_image(client, progress.notify))
-            for tag in (version, "latest"):
-                image.tag(name, tag)
-    except HarnessError as error:
-        print(f"images: {error}", file=sys.stderr)
-        return 2
-    print(f"{name}:{version}: {image.id}")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -6,8 +6,9 @@ import pytest
 from typer.testing import CliRunner
 
 from tracegen.backends.docker.engine import RunLabel, connect, left_by, remove, runs_there
+from tracegen.backends.docker.images import machine_image
 from tracegen.backends.docker.network import make_network
-from tracegen.backends.tests.engine import need_engine
+from tracegen.backends.tests.engine import need_docker
 from tracegen.cli.main import app
 
 pytestmark = [pytest.mark.containers, pytest.mark.deep]
@@ -33,12 +34,12 @@ def test_a_missing_docker_engine_is_reported_in_one_line_with_a_remedy(
 
 def leave_something(harness: str) -> RunLabel:
     """Leave a network, a volume and a container, as a run of this harness would."""
-    images = need_engine()
+    need_docker()
     mark = RunLabel(harness=harness)
     client = connect()
     make_network(client, mark)
     client.api.create_volume(mark.name("disk"), labels=mark.labels)
-    client.api.create_container(images.node, name=mark.name("n1"), labels=mark.labels)
+    client.api.create_container(machine_image(client, lambda _: None), name=mark.name("n1"), labels=mark.labels)
     return mark
 
 

@@ -12,8 +12,8 @@ import pytest
 
 from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
 from tracegen.amberio.system import execute_on
+from tracegen.amberio.tests.images import need_engine
 from tracegen.backends.docker.engine import RunLabel, connect, left_by
-from tracegen.backends.tests.engine import need_engine
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify

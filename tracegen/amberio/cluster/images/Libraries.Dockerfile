@@ -1,5 +1,5 @@
 # All of a node's image but Amberio's own code (Node.Dockerfile), so it is rebuilt only when a dependency changes.
-# images.py makes the context, with the packages installed in it, so the build needs no network.
+# build.py makes the context, with the packages installed in it, so the build needs no network.
 ARG BASE_IMAGE
 FROM ${BASE_IMAGE}
 # Some storage drivers scan the whole file system after each instruction. So the settings come first, where that is small

@@ -6,7 +6,8 @@ import grimp
 import pytest
 from packaging.utils import canonicalize_name
 
-from tracegen.backends.docker.requirements import HARNESS_ONLY, installed_versions, of_node, of_rig
+from tracegen.amberio.cluster.images.requirements import HARNESS_ONLY, of_node, of_rig
+from tracegen.backends.docker.packages import installed_versions
 
 
 @pytest.mark.gate

@@ -1,0 +1,1 @@
+"""Amberio's Docker images: their Dockerfiles, their Python `requirements`, and the code to `build` them."""
