@@ -15,7 +15,6 @@ import pytest
 from checker.history import read_history
 from integration.support.packages import need
 from tracegen.amberio.tests.images import need_engine
-from tracegen.amberio.tests.stub import running
 from tracegen.backends.docker.engine import RunLabel, connect, left_by
 from tracegen.backends.process import ProcessCluster
 from tracegen.clients.generators import GENERATORS
@@ -24,7 +23,7 @@ from tracegen.core.system import Address, Client, ClientSession, ContainerOption
 from tracegen.faults.registry import FOR_PLUGINS, PRESETS
 from tracegen.runner import schedules
 from tracegen.systems.loading import TOY, load
-from tracegen.systems.tests.support import run_system
+from tracegen.systems.tests.support import run_system, running
 from tracegen.systems.toy.system import ToySystem
 
 pytestmark = pytest.mark.deep

@@ -1,14 +1,14 @@
 """A cluster of stub nodes (stub_node.py) for one test."""
 
 import sys
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 from tracegen.amberio.scenarios.scenario import NO_ORIGIN, AmberioScenario, ClusterShape, OriginShape
 from tracegen.amberio.system import Amberio
 from tracegen.backends.process import ProcessCluster
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.tests.support import running
 
 STUB = (sys.executable, str(Path(__file__).parent / "stub_node.py"))
 
@@ -28,13 +28,3 @@ def stub_cluster(
         "stubs", "description", cluster=ClusterShape(nodes, nodes, nodes // 2 + 1), origin=origin
     )
     return running(ProcessCluster(stub_system(scenario, RunPaths(root)), RunPaths(root), keep=keep))
-
-
-@asynccontextmanager
-async def running(cluster: ProcessCluster) -> AsyncIterator[ProcessCluster]:
-    """Start a cluster, yield it, and stop it after the block."""
-    try:
-        await cluster.start()
-        yield cluster
-    finally:
-        await cluster.stop()

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.core.nemesis import FaultSpec
+from tracegen.core.scenario import Scenario
 from tracegen.faults.overlap import may_overlap
 from tracegen.faults.registry import NEMESES, OF_LINKS
 from tracegen.faults.schedule import PlannedFault, draw_spec, plan, targets
@@ -34,11 +34,9 @@ def fault_specs(draw: st.DrawFn) -> FaultSpec:
     )
 
 
-def scenario_of(faults: list[FaultSpec], nodes: int = 3) -> AmberioScenario:
-    shape = ClusterShape(nodes, nodes, nodes // 2 + 1)
-    return AmberioScenario(
-        "x", "description", "group", 60.0, 1, shape, LoadShape(), faults=tuple(faults), path=Path("x.toml")
-    )
+def scenario_of(faults: list[FaultSpec], nodes: int = 3) -> Scenario:
+    names = tuple(f"n{number}" for number in range(1, nodes + 1))
+    return Scenario("x", "description", "group", 60.0, 1, faults=tuple(faults), nodes=names, path=Path("x.toml"))
 
 
 @given(st.lists(fault_specs(), max_size=4), SEEDS)

@@ -9,12 +9,12 @@ from typing import cast
 import pytest
 
 from checker.history import Fault
-from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.backends.proxy import LoopbackWire
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Cluster, NodeState, ProbeResult
 from tracegen.core.history import Recorder, RunClock
 from tracegen.core.nemesis import FaultSpec
+from tracegen.core.scenario import Scenario
 from tracegen.faults.inject import inject
 from tracegen.faults.schedule import plan
 from tracegen.faults.timetable import WAIT_S_MAX, ElasticTimetable
@@ -50,9 +50,7 @@ class SlowCluster:
 
 def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_at_s: float = 0.0) -> list[Fault]:
     faults = plan(
-        AmberioScenario(
-            "slow", "description", "tests", 9.0, 1, ClusterShape(3, 3, 2), LoadShape(), faults=specs, path=root
-        ),
+        Scenario("slow", "description", "tests", 9.0, 1, nodes=("n1", "n2", "n3"), faults=specs, path=root),
         1,
     )
     cluster = cast(Cluster, SlowCluster(breaks_at_s))

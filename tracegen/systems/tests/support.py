@@ -1,10 +1,12 @@
 """Short runs of plug-ins."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from typing import Any
 
 from checker.verdict import Verdict
+from tracegen.backends.process import ProcessCluster
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
 from tracegen.runner.run import run
@@ -18,3 +20,13 @@ def run_system(system: System, run_paths: RunPaths, faults: Sequence[str] | None
     """
     settings.setdefault("duration_s", 0.0)
     return asyncio.run(run(system, default_scenario(system, faults, **settings), run_paths))
+
+
+@asynccontextmanager
+async def running(cluster: ProcessCluster) -> AsyncIterator[ProcessCluster]:
+    """Start a cluster, yield it, and stop it after the block."""
+    try:
+        await cluster.start()
+        yield cluster
+    finally:
+        await cluster.stop()

@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from checker.history import Fault, read_history
-from tracegen.amberio.tests.stub import running
 from tracegen.backends.process import ProcessCluster
 from tracegen.core.errors import NoEffect
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.membership import MembershipChange
 from tracegen.systems.loading import TOY, load
+from tracegen.systems.tests.support import running
 from tracegen.systems.tests.test_systems import IMPORTS, tracegen, verdict_on
 
 pytestmark = pytest.mark.deep
