@@ -40,6 +40,10 @@ class ReplayResult:
         return self.was in ("", self.now)
 
 
+class _RecordedMutants(msgspec.Struct):
+    mutants: tuple[str, ...] = ()
+
+
 def runs_below(paths: list[Path]) -> list[RunPaths]:
     """Return the run directories, which are those with a `run.json`, at or below these paths.
 
@@ -79,7 +83,11 @@ def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
     Raises:
         HarnessError: The run names another mutant, or its `run.json` cannot be read.
     """
-    for name in read_report(run_paths).mutants:
+    try:
+        mutants = msgspec.json.decode(run_paths.run.read_bytes(), type=_RecordedMutants).mutants
+    except (OSError, msgspec.MsgspecError) as error:
+        raise HarnessError(f"{run_paths.root} is not the directory of a run: {error}") from error
+    for name in mutants:
         if name not in files and name not in load(DEFAULT).builtin_mutants():
             raise HarnessError(
                 f"{run_paths.run} names a mutant's file, which is code; "

@@ -29,7 +29,7 @@ def test_the_help_lists_only_the_commands_for_any_system(tmp_path: Path) -> None
 
 @pytest.mark.gate
 def test_a_run_of_the_toy_is_refused_and_shrunk(tmp_path: Path) -> None:
-    done = tracegen(tmp_path, "run", *STALE_TOY, "--faults", "none", "--seconds", "2", "--out", "run")
+    done = tracegen(tmp_path, "run", *STALE_TOY, "--faults", "partition", "--seconds", "0", "--out", "run")
     assert done.returncode == 1 and "REFUSED" in done.stdout, done.stderr
     done = tracegen(tmp_path, "shrink", "run", *STALE_TOY, "--tries", "1", "--seconds", "1")
     assert done.returncode == 0, done.stderr
