@@ -94,8 +94,8 @@ search: .venv/.ready  ## try fresh seeds of all targets for MINUTES=60, and writ
 
 sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 whose members change, 500 stores, and incidents (40 minutes)
 	$(BIN)/tracegen sim --seeds 1..2000 --jobs $(JOBS)
-	$(BIN)/tracegen sim --target membership --seeds 1000000..1000199 --jobs $(JOBS)
-	$(BIN)/tracegen sim --target erasure --seeds 2000000..2000199 --jobs $(JOBS)
+	$(BIN)/tracegen sim --profile membership --seeds 1000000..1000199 --jobs $(JOBS)
+	$(BIN)/tracegen sim --profile erasure --seeds 2000000..2000199 --jobs $(JOBS)
 	$(BIN)/tracegen sim --target store --seeds 1..500
 	$(BIN)/tracegen sim --target incidents --seeds 1..20
 

@@ -38,16 +38,16 @@ MODEL_TARGETS: Final = ("model", "model-cluster")
 CANDIDATES: Final = {
     "model": 16,
     "model-cluster": 8,
-    "faults": 12,
-    "corners": 3,
-    "hangs": 2,
-    "membership": 2,
-    "brief-membership": 4,
-    "erasure": 4,
-    "glitches": 3,
-    "rolling": 3,
-    "lookups": 3,
-    "cache": 6,
+    "cluster:faults": 12,
+    "cluster:corners": 3,
+    "cluster:hangs": 2,
+    "cluster:membership": 2,
+    "cluster:brief-membership": 4,
+    "cluster:erasure": 4,
+    "cluster:glitches": 3,
+    "cluster:rolling": 3,
+    "cluster:lookups": 3,
+    "cluster:cache": 6,
     "volumes": 3,
     "log-tier": 4,
     "store": 10,
@@ -105,7 +105,7 @@ def write_corpus(cases: Iterable[Case], file: Path = CORPUS) -> None:
         elif case.target in MODEL_TARGETS and not case.scenario:
             seeds[f'"{case.target}/{",".join(setup_of(case).features)}"'].append(case.seed)
         else:
-            seeds[f'"{case.target}/{case.scenario}"' if case.scenario else case.target].append(case.seed)
+            seeds[f'"{case.target}/{case.scenario}"' if case.scenario else f'"{case.target}"'].append(case.seed)
     lines = [HEADER, f"scenarios = {json.dumps(sorted(scenarios), indent=4)}", "", "[seeds]"]
     lines += [f"{target} = {sorted(own)}" for target, own in sorted(seeds.items())]
     file.write_text("\n".join(lines) + "\n", encoding="utf-8")

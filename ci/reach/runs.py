@@ -31,9 +31,9 @@ OUTPUT: Final = Path("build/reach").absolute()
 SEEDS: Final = {
     "model": 10,
     "cluster": 3,
-    "brief-membership": 2,
-    "cache": 2,
-    "erasure": 4,
+    "cluster:brief-membership": 2,
+    "cluster:cache": 2,
+    "cluster:erasure": 4,
     "store": 5,
     "log-tier": 1,
     "volumes": 1,

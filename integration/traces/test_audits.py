@@ -135,7 +135,7 @@ def beginning(whole: Run, name: str, lines: int) -> Run:
 
 
 RUNS: Final[Mapping[str, Sequence[Run]]] = {
-    "cache/manifest": [beginning(simulated("cache", "shared-origin"), "cache.ndjson", 1500)],
+    "cache/manifest": [beginning(simulated("cluster:cache", "shared-origin"), "cache.ndjson", 1500)],
     "cache/pages": incidents("import-is-read-in-ranges"),
     "handover/manifest": incidents("slots-move-between-disks"),
     "logtiering/manifest": [scripted_log_tier, beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
@@ -145,7 +145,7 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
         "checkpoint-moves", "checkpoint-is-kept-whole", "replaced-site", "outdated-checkpoint-is-replaced"
     ),
     "recovery/fence": incidents("replaced-site", "replaced-site-restarts", "old-checkpoint-is-recovered"),
-    "register/manifest": [handwritten, simulated("lookups"), *incidents("flush-is-late")],
+    "register/manifest": [handwritten, simulated("cluster:lookups"), *incidents("flush-is-late")],
     "retention/manifest": [*incidents("clock-jumps"), simulated("model-cluster", "locality,object_lock,versioning")],
     "striping/manifest": [
         *incidents("shards-are-misplaced", "two-of-six-disks-are-lost", "leaving-holder-is-down"),

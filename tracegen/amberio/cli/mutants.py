@@ -54,7 +54,9 @@ def mutants_command(
     target: Annotated[
         str | None,
         typer.Option(
-            metavar="NAME", help="Try mutants only in this target of `tracegen sim --list`.", rich_help_panel=_SIM
+            metavar="NAME",
+            help="Try mutants only in this target of `tracegen sim --list`, or in cluster:PROFILE.",
+            rich_help_panel=_SIM,
         ),
     ] = None,
     blind: Annotated[

@@ -1,7 +1,7 @@
 """`tracegen sim`: runs many seeds of a target, and checks every run."""
 
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -19,8 +19,16 @@ from tracegen.amberio.search.coverage import features, ranked
 from tracegen.amberio.search.seeds import SeedSearch
 from tracegen.amberio.search.shrink.shrinking import shrunk_to_file
 from tracegen.amberio.search.tally import SearchTally, failure_lines
-from tracegen.amberio.targets.case import Case, RunResult
-from tracegen.amberio.targets.table import TARGETS, cases_of, find_target
+from tracegen.amberio.targets.case import Case, RunResult, TargetScenario
+from tracegen.amberio.targets.table import (
+    DEFAULT_PROFILE,
+    PROFILES,
+    TARGETS,
+    SimTarget,
+    cases_of,
+    find_target,
+    with_profile,
+)
 from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs, Seeds, parse_seeds
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
@@ -39,7 +47,17 @@ def sim_command(
     target: Annotated[
         str, typer.Option(metavar="NAME", help="Simulate this target. --list describes the targets.")
     ] = "cluster",
-    lists: Annotated[bool, typer.Option("--list", help="Describe the targets, or the scenarios of one.")] = False,
+    profile: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="Draw the scenarios of the target cluster with this profile.",
+            show_default=DEFAULT_PROFILE,
+        ),
+    ] = None,
+    lists: Annotated[
+        bool, typer.Option("--list", help="Describe the targets and profiles, or a target's scenarios.")
+    ] = False,
     seeds: Seeds = None,
     mutant: Mutants = None,
     jobs: Jobs = None,
@@ -67,13 +85,17 @@ def sim_command(
     runs are sent here.
 
     Example: tracegen sim --seeds 1..2000
+             tracegen sim --profile erasure --seeds 1..50
              tracegen sim --target store --mutant cold-step-on-old
              tracegen sim --target incidents body-is-lost --seeds 1..100
              tracegen sim --seeds 1..100000 --cluster tcp://10.0.0.5:8786
     """
+    if profile is not None:
+        if target != "cluster":
+            raise HarnessError(f"--profile is for the target cluster, and --target is {target!r}; omit one of them")
+        target = with_profile(profile)
     if lists:
-        listed = find_target(target).scenarios() or TARGETS
-        return echo("\n".join(f"{name:{max(map(len, listed))}}  {each.summary}" for name, each in listed.items()))
+        return echo(_listing(target))
     cases = cases_of(target, scenarios or (), parse_seeds(seeds))
     catalogue.changes_of(mutant or ())
     if cluster is not None and jobs is not None:
@@ -99,6 +121,19 @@ def sim_command(
     if junit:
         junit.write_bytes(as_junit(verdict))
     raise typer.Exit(verdict.exit_code)
+
+
+def _listing(target: str) -> str:
+    """Return a description of the target's fixed scenarios, or of all targets and profiles if it has none."""
+    if scenarios := find_target(target).scenarios():
+        return _rows(scenarios)
+    cluster = SimTarget("a whole cluster under load and faults, which a profile draws")
+    others = {name: each for name, each in TARGETS.items() if not each.generator}
+    return f"Targets:\n{_rows({'cluster': cluster} | others)}\n\nProfiles of the target cluster:\n{_rows(PROFILES)}"
+
+
+def _rows(listed: Mapping[str, SimTarget | TargetScenario]) -> str:
+    return "\n".join(f"{name:{max(map(len, listed))}}  {each.summary}" for name, each in listed.items())
 
 
 def _require_writable(file: Path) -> None:

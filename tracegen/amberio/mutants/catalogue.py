@@ -97,7 +97,7 @@ class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         change: The replacements in the source that introduce the bug.
         breaks: The guarantee that the bug violates.
         caught_in: The simulator targets that must each catch the bug, as "target" or "target/scenario". A scenario is
-            named if generated scenarios rarely or never catch the bug.
+            named if generated scenarios rarely or never catch the bug. A profile is written as in "cluster:cache".
         caught_by: The checks of which at least one must catch the bug.
         on_real_nodes: A scenario that catches the bug on real nodes, or "".
     """

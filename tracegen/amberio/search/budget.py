@@ -10,15 +10,15 @@ from typing import Final
 
 FLOOR_SHARE: Final = 0.7
 WEIGHTS: Final[Mapping[str, float]] = {
-    **{"model": 50, "incidents": 25, "model-cluster": 15, "cache": 6},
-    **dict.fromkeys(("cluster", "faults", "lookups", "erasure", "brief-membership"), 3),
+    **{"model": 50, "incidents": 25, "model-cluster": 15, "cluster:cache": 6},
+    **dict.fromkeys(("cluster", "cluster:faults", "cluster:lookups", "cluster:erasure", "cluster:brief-membership"), 3),
 }
 """The weights by which FLOOR_SHARE of the time is divided. Any other target has 1.
 
 The sequences and the incidents have most of the weight, because they alone reach most of the server's code. The many
 targets with a concurrent load all test the same protocol, so together they count as about one.
 """
-FIRST_RUN_S: Final[Mapping[str, float]] = {"store": 0.3, "crash": 10, "bit-rot": 5, "membership": 10}
+FIRST_RUN_S: Final[Mapping[str, float]] = {"store": 0.3, "crash": 10, "bit-rot": 5, "cluster:membership": 10}
 USUAL_RUN_S: Final = 4.0
 """The expected CPU time of the first run of a target that `FIRST_RUN_S` does not list."""
 MEMORY: Final = 0.7

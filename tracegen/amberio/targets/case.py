@@ -43,7 +43,7 @@ class Case:
     """The inputs that determine one run of a simulator target.
 
     Attributes:
-        target: The target's name in `TARGETS`.
+        target: The target's name in `TARGETS`, which may include a profile, as in "cluster:erasure".
         scenario: A scenario, or its name or file. If it is "", a cluster target generates a scenario from the seed.
         backend: Where the nodes run; "sim" is the simulator.
         plan: The sequence of operations to run instead of the one that the seed draws, if any.
@@ -62,7 +62,8 @@ class Case:
         if len(scenario) > NAME_CHARACTERS_MAX:  # a long list of features
             scenario = f"{zlib.crc32(scenario.encode()):08x}"
         backend = "" if self.backend == "sim" else self.backend
-        return "-".join(filter(None, (self.target, "guided" if self.plan else scenario, backend, str(self.seed))))
+        target = self.target.removeprefix("cluster:")
+        return "-".join(filter(None, (target, "guided" if self.plan else scenario, backend, str(self.seed))))
 
 
 class TargetScenario(NamedTuple):

@@ -1,7 +1,8 @@
 """The table of the simulator's targets.
 
 To add a target, write a module with `simulate(case, run_paths)`, and add a row to `TARGETS`. The module may also have
-`SCENARIOS`, if it runs fixed scripts that a seed only varies.
+`SCENARIOS`, if it runs fixed scripts that a seed only varies. To add a way of drawing whole clusters, add a row to
+`PROFILES`.
 
 The modules are imported on first use. They import the server, which a process must not do before its mutants are
 installed.
@@ -68,8 +69,9 @@ class SimTarget:
         return importlib.import_module(f"{__package__}.{self.module}")
 
 
-TARGETS: Final[Mapping[str, SimTarget]] = {
-    "cluster": SimTarget("faults, corners and hangs in rotation", generator=extensions.rotation),
+DEFAULT_PROFILE: Final = "mixed"
+PROFILES: Final[Mapping[str, SimTarget]] = {
+    DEFAULT_PROFILE: SimTarget("faults, corners and hangs in rotation", generator=extensions.rotation),
     "faults": SimTarget("1 to 7 nodes with a random load and random faults", generator=base.draw),
     "corners": SimTarget("written scenarios in which settings and faults coincide", generator=extensions.corner),
     "hangs": SimTarget("a node hangs, and clients of the others must not notice", generator=extensions.hanging),
@@ -80,6 +82,23 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
     "rolling": SimTarget("nodes fail in turn, with no time to catch up", generator=extensions.rolling_outages),
     "lookups": SimTarget("faults, while registers are evicted and looked up again", generator=extensions.lookups),
     "cache": SimTarget("two shared buckets and a foreign writer, under faults", generator=extensions.shared_buckets),
+}
+"""The profiles of the target `cluster`. They differ only in how a seed draws the scenario."""
+
+
+def with_profile(profile: str) -> str:
+    """Return the name of the target `cluster` with a profile: "cluster:erasure", or "cluster" for the default.
+
+    Raises:
+        HarnessError: There is no such profile.
+    """
+    if profile not in PROFILES:
+        raise HarnessError(f"no profile is called {profile!r}; there are: {', '.join(PROFILES)}")
+    return "cluster" if profile == DEFAULT_PROFILE else f"cluster:{profile}"
+
+
+TARGETS: Final[Mapping[str, SimTarget]] = {
+    **{with_profile(name): profile for name, profile in PROFILES.items()},
     "model": SimTarget("all APIs and operator actions on one node, against the reference model", "model", 100),
     "model-cluster": SimTarget("the same on a cluster, with faults and traces", "model", 30),
     "incidents": SimTarget("data lost for good, and the manual's way to recover", "incidents.run"),
@@ -90,10 +109,13 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
     "bit-rot": SimTarget("damaged pages of a large database, and of an origin", "subsystems.bit_rot", 3),
     "behaviours": SimTarget("the code follows behaviours that TLC generates from a spec", "behaviours.run"),
 }
+"""The targets by name, with one entry for each profile of `cluster`, so that a search can budget them separately."""
 
 
 def find_target(name: str) -> SimTarget:
     """Return the simulator target with the given name. Raises HarnessError if there is none."""
+    if name in PROFILES:
+        raise HarnessError(f"{name!r} is a profile of the target cluster; use the target {with_profile(name)}")
     if name not in TARGETS:
         raise HarnessError(f"no target is called {name!r}; there are: {', '.join(TARGETS)}")
     return TARGETS[name]

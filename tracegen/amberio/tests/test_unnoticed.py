@@ -62,5 +62,5 @@ def test_a_fault_does_not_excuse_an_operation_that_ended_before_it() -> None:
 def test_clients_notice_no_replica_that_hangs_unless_an_upload_waits_for_it(tmp_path: Path) -> None:
     seed = HANGING_EVERY - 1
     assert simulate(hanging(seed), seed, RunPaths(tmp_path / "baseline")).problems == []
-    found = run_case(Case(seed, "hangs"), tmp_path, ["part-waits-for-all"])
+    found = run_case(Case(seed, "cluster:hangs"), tmp_path, ["part-waits-for-all"])
     assert found.by == ("run",) and "which no fault had hit" in found.headline

@@ -77,3 +77,16 @@ def test_a_run_directory_that_is_in_use_is_not_overwritten(tmp_path: Path) -> No
     assert code == 2
     assert "already exists" in text
     assert (tmp_path / "precious").read_text() == "keep me"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        (("--profile", "erasur"), "no profile is called 'erasur'"),
+        (("--profile", "erasure", "--target", "store"), "--profile is for the target cluster"),
+        (("--target", "erasure"), "use the target cluster:erasure"),
+    ],
+)
+def test_a_misplaced_profile_is_explained(arguments: tuple[str, ...], expected: str) -> None:
+    code, output = invoke("sim", *arguments)
+    assert code == 2 and expected in output

@@ -79,10 +79,10 @@ def test_every_script_runs_before_any_is_repeated(fake: FakeRuns, tmp_path: Path
 
 
 def test_new_coverage_earns_time_and_variations_but_others_keep_their_floor(fake: FakeRuns, tmp_path: Path) -> None:
-    fake.fruitful = "faults"
-    search(tmp_path, "--cpu-minutes=1", "--seed=1", "--target=faults", "--target=erasure")
-    assert Counter(case.target for case in fake.cases) == {"faults": 39, "erasure": 21}
-    assert {case.target for case in fake.cases if case.scenario} == {"faults"}
+    fake.fruitful = "cluster:faults"
+    search(tmp_path, "--cpu-minutes=1", "--seed=1", "--target=cluster:faults", "--target=cluster:erasure")
+    assert Counter(case.target for case in fake.cases) == {"cluster:faults": 39, "cluster:erasure": 21}
+    assert {case.target for case in fake.cases if case.scenario} == {"cluster:faults"}
 
 
 def test_a_fork_keeps_the_first_steps_of_a_sequence() -> None:
@@ -95,7 +95,18 @@ def test_a_fork_keeps_the_first_steps_of_a_sequence() -> None:
     assert before[:kept] == after[:kept] and before != after
 
 
-@pytest.mark.parametrize("target", ["faults", "lookups", "erasure", "cache", "glitches", "corners", "model"])
+@pytest.mark.parametrize(
+    "target",
+    [
+        "cluster:faults",
+        "cluster:lookups",
+        "cluster:erasure",
+        "cluster:cache",
+        "cluster:glitches",
+        "cluster:corners",
+        "model",
+    ],
+)
 def test_the_written_test_repeats_a_varied_case(target: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def essence(case: Case) -> object:
         if isinstance(case.scenario, AmberioScenario):
@@ -133,10 +144,10 @@ def test_a_run_that_ends_its_process_is_a_failure(fake: FakeRuns, tmp_path: Path
 @pytest.mark.parametrize(
     ("target", "mutant", "steps"),
     [
-        ("faults", "range-off-by-one", "operations = ["),
+        ("cluster:faults", "range-off-by-one", "operations = ["),
         ("model", "range-off-by-one", "Step("),
         ("model-cluster", "promise-lower", "Step("),
-        ("cache", "condition-is-not-passed-on", "[workload]"),
+        ("cluster:cache", "condition-is-not-passed-on", "[workload]"),
         ("volumes", "record-before-extents", "[workload]"),
         ("store", "cold-step-on-old", "replay_seed("),
     ],

@@ -15,8 +15,8 @@ from tracegen.core.run_paths import RunPaths
 
 pytestmark = pytest.mark.gate
 
-QUICK: Final = (("faults", 1, 2),)
-DEEP: Final = (("faults", 3, 20), ("faults", 21, 35), ("glitches", 4_000_001, 4_000_006))
+QUICK: Final = (("cluster:faults", 1, 2),)
+DEEP: Final = (("cluster:faults", 3, 20), ("cluster:faults", 21, 35), ("cluster:glitches", 4_000_001, 4_000_006))
 
 
 def digest(root: Path) -> str:

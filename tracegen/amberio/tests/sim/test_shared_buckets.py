@@ -23,7 +23,7 @@ ONE_JVM = Options(jvms=1)
 
 
 def simulated(case: Case, root: Path) -> RunPaths:
-    assert TARGETS["cache"].simulate(case, RunPaths(root)).found == ()
+    assert TARGETS["cluster:cache"].simulate(case, RunPaths(root)).found == ()
     return RunPaths(root)
 
 
@@ -70,7 +70,7 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
 )
 def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: Path) -> None:
     """TLC must refuse the first seed's run, whether or not a client has noticed the bug."""
-    scenario = scenarios.find(catalogue.find(mutant).targets["cache"])
+    scenario = scenarios.find(catalogue.find(mutant).targets["cluster:cache"])
     simulate(scenario, 1, RunPaths(tmp_path), mutants=[mutant])
     assert action in refused_actions(tmp_path)
 
