@@ -14,7 +14,7 @@ from checker.terminal import Terminal, echo, echo_json
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.mutants.catalogue import Mutant
-from tracegen.amberio.mutants.operators import GeneratedMutant, generate, waived
+from tracegen.amberio.mutants.operators import GeneratedMutant, generate
 from tracegen.amberio.search.generated import GeneratedResult, MutantStatus, sample_of, search_generated
 from tracegen.amberio.search.mutants import (
     MutantRecord,
@@ -241,8 +241,6 @@ def _generated(modules: Sequence[str], sample: int | None, seed: int, jobs: int,
     survivors = [one for one in results if one.status in ("survived", "not reached")]
     for one in survivors:
         console.print(f"{_described(one.mutant)}: {one.status}; {one.file}")
-    for one in (one for one in results if one.status in ("caught", "hung") and one.mutant.key in waived()):
-        console.print(f"{_described(one.mutant)}: {one.status}, so delete its waiver; {one.why}")
     console.print(_by_package(mutants, results))
     if as_json:
         echo_json(results)

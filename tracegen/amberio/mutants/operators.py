@@ -7,22 +7,19 @@ that no check of a run can observe is not mutated: logs, metrics, error messages
 
 import ast
 import hashlib
-from collections import Counter
-from collections.abc import Iterator, Sequence
-from functools import cache, cached_property
+from collections.abc import Sequence
+from functools import cached_property
 from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
-from checker.resources import package_directory
 from tracegen.amberio.mutants.catalogue import SOURCES, SourceChange
 from tracegen.amberio.mutants.probes import ORDERINGS, MutationProbe, When, span_of
 from tracegen.core.errors import HarnessError
 
 PACKAGES: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/origin", "impl/components/logtier/hot")
-WAIVED: Final = package_directory("tracegen.amberio.mutants") / "waived"
 NEIGHBOURS: Final[dict[type[ast.cmpop], str]] = {
     ast.Lt: "<=",
     ast.LtE: "<",
@@ -64,38 +61,10 @@ class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
     change: SourceChange
     within: str
 
-    @property
-    def key(self) -> tuple[str, str, str]:
-        """The enclosing definition, the line's code and the description, by which a waiver names the mutant.
-
-        The key stays the same if the function moves to another file.
-        """
-        return self.within, self.code, self.what
-
     @cached_property
     def name(self) -> str:
         """The mutant's name: its file's stem and a hash of the change, so that unrelated edits do not rename it."""
         return f"{Path(self.file).stem}-{hashlib.sha256(msgspec.json.encode(self.change)).hexdigest()[:8]}"
-
-
-class Waiver(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A reason why some generated mutants of one source line need not be caught.
-
-    Either no run can distinguish them from the unmutated server, or they break no guarantee. `code` is the line's text,
-    and `changes` are the mutants' descriptions (`GeneratedMutant.what`).
-    """
-
-    code: str
-    changes: tuple[str, ...]
-    why: str
-
-
-@cache
-def waived() -> dict[tuple[str, str, str], str]:
-    """Return the recorded reasons why generated mutants need not be caught, by `GeneratedMutant.key`."""
-    packages = (each.read_bytes() for each in WAIVED.glob("*.toml"))
-    tables = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Waiver]]).items())
-    return {(within, one.code, what): one.why for within, own in tables for one in own for what in one.changes}
 
 
 def generate(modules: Sequence[str]) -> list[GeneratedMutant]:
@@ -129,16 +98,7 @@ class _Edit(NamedTuple):
 def mutants_of(file: str, source: str) -> list[GeneratedMutant]:
     """Return all mutants that the operators generate from the text `source` of a file, in line order."""
     made = [_made(file, source, edit) for edit in _Edits(source).edits]
-    return list(_disambiguated(sorted(made, key=lambda one: (one.line, one.what))))
-
-
-def _disambiguated(made: Sequence[GeneratedMutant]) -> Iterator[GeneratedMutant]:
-    """Yield the mutants with unique keys, by appending "(2)", "(3)" and so on to repeated descriptions."""
-    seen = Counter[object]()
-    for one in made:
-        seen[one.key] += 1
-        what = one.what if seen[one.key] == 1 else f"{one.what} ({seen[one.key]})"
-        yield msgspec.structs.replace(one, what=what)
+    return sorted(made, key=lambda one: (one.line, one.what))
 
 
 class _Edits(ast.NodeVisitor):

@@ -1,8 +1,7 @@
 """Chooses the cases for generated mutants, of which there are too many to try each in every case.
 
 First the unmutated server runs every case with probes. Then each mutant is tried alone where it is most likely to show.
-Those that are left share the other cases in which their probes were hit. A waiver may be wrong, so its mutant is tried
-like any other.
+Those that are left share the other cases in which their probes were hit.
 """
 
 import math
@@ -16,7 +15,7 @@ import msgspec
 
 from checker.progress import Notify
 from tracegen.amberio.mutants.catalogue import SOURCES, Mutant, SourceChange, write_mutant
-from tracegen.amberio.mutants.operators import GeneratedMutant, waived
+from tracegen.amberio.mutants.operators import GeneratedMutant
 from tracegen.amberio.mutants.probes import MutationProbe, with_probes
 from tracegen.amberio.search.mutants import MutantRecord, MutantSearch, is_hung
 from tracegen.amberio.targets.case import Case, RunResult
@@ -27,14 +26,12 @@ ANY_FAILURE: Final = ("trace", "history", "run", "harness")
 A failure of the harness counts too, because such a mutant may prevent the server from being imported.
 """
 
-MutantStatus = Literal["caught", "hung", "waived", "beyond", "survived", "not reached"]
+MutantStatus = Literal["caught", "hung", "survived", "not reached"]
 """The outcome for a generated mutant.
 
 - "caught": A run failed with the mutant, and passed without it.
 - "hung": A run with the mutant exceeded its time limit.
-- "waived": The mutant was not caught, and a waiver explains why it is harmless.
-- "beyond": The mutant was not caught, and a waiver says that no simulation can show its bug.
-- "survived": The mutant was tried and not caught, and has no waiver.
+- "survived": The mutant was tried and not caught.
 - "not reached": The mutant would have made no difference in any case, so it was not tried.
 """
 
@@ -43,7 +40,7 @@ class GeneratedResult(msgspec.Struct, frozen=True):
     """The outcome of trying to catch one generated mutant.
 
     `file` is the mutant's file, which `--mutant` accepts. `runs` is the number of cases in which it was tried. `why` is
-    the finding that caught it, the reason for its waiver, or "".
+    the finding that caught it, or "".
     """
 
     mutant: GeneratedMutant
@@ -131,11 +128,9 @@ def _most_promising(
 
 
 def _status(mutant: GeneratedMutant, record: MutantRecord) -> tuple[MutantStatus, str]:
-    """Return a mutant's status, and the finding or waiver that explains it. A finding overrides a waiver."""
+    """Return a mutant's status, and the finding that caught it, if any."""
     if (caught := record.caught) is not None:
         return "hung" if is_hung(caught) else "caught", f"{caught.case}: {caught.headline}"
-    if why := waived().get(mutant.key):
-        return "beyond" if why.startswith("Beyond") else "waived", why
     return "survived" if record.cases else "not reached", ""
 
 

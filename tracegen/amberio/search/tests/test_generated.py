@@ -1,6 +1,5 @@
 """Generated mutants: which ones are made, and the results of trying them."""
 
-from collections import Counter
 from collections.abc import Sequence
 from itertools import product
 from pathlib import Path
@@ -14,9 +13,9 @@ from tracegen.amberio.cli import mutants as command
 from tracegen.amberio.mutants import catalogue, probes
 from tracegen.amberio.mutants.catalogue import SOURCES, Mutant, SourceChange
 from tracegen.amberio.mutants.groups import Group
-from tracegen.amberio.mutants.operators import generate, mutants_of, waived
+from tracegen.amberio.mutants.operators import generate, mutants_of
 from tracegen.amberio.mutants.start import changed
-from tracegen.amberio.search import generated, mutants
+from tracegen.amberio.search import mutants
 from tracegen.amberio.search.generated import GeneratedResult, sample_of, search_generated
 from tracegen.amberio.search.isolation import HUNG, MEMORY_BYTES_MAX, run_isolated
 from tracegen.amberio.search.mutants import MutantSearch
@@ -116,7 +115,7 @@ def test_a_mutant_cannot_take_all_memory(tmp_path: Path) -> None:
     assert finding(tmp_path, "import msgspec\n", f"import msgspec\nbytes({MEMORY_BYTES_MAX})\n") == "MemoryError"
 
 
-MADE = [one for one in generate([CHANGE]) if one.probe and one.key not in waived()][::20]
+MADE = [one for one in generate([CHANGE]) if one.probe][::20]
 EASY, HARD, UNREACHED, *SURVIVORS = MADE
 CHEAP, COSTLY, FAILING = CASES = Case(1), Case(2), Case(3)
 
@@ -171,14 +170,3 @@ def test_a_directory_stands_for_its_mutants_and_must_have_some(tmp_path: Path) -
 def test_a_sample_does_not_depend_on_the_mutants_that_it_leaves_out() -> None:
     made = generate([CHANGE])
     assert sample_of(sample_of(made, 30, 1)[::-1], 10, 1) == sample_of(made, 10, 1) != sample_of(made, 10, 2)
-
-
-def test_each_waiver_is_about_exactly_one_mutant() -> None:
-    made = Counter(one.key for one in generate(()))
-    assert [key for key in waived() if made[key] != 1] == []
-
-
-def test_a_waiver_does_not_keep_its_mutant_from_being_tried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(generated, "waived", lambda: dict.fromkeys((EASY.key, SURVIVORS[0].key), "Same: we think"))
-    easy, _, _, first, second, *_ = searched(tmp_path)
-    assert [easy.status, first.status, second.status] == ["caught", "waived", "survived"]
