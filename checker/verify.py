@@ -28,7 +28,7 @@ from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, only_since, read_traces
-from checker.trace.checkpoint import Checkpoint
+from checker.trace.checkpoint import ReplayCheckpoint
 from checker.trace.load import Traces, is_trace_folder
 from checker.trace.manifest import Manifest
 from checker.trace.piece import Piece
@@ -216,7 +216,7 @@ class _Verification:
         if options.since_ms is not None or options.order_seed is not None:
             raise CannotCheck("--since-ms and --seed-order are for whole runs; leave them out with a checkpoint")
         with self._stage("load"):
-            before = Checkpoint.read(options.resume) if options.resume else None
+            before = ReplayCheckpoint.read(options.resume) if options.resume else None
             piece = Piece(self._run_dir, manifest, self._run_file.nodes, before)
         self._notes.append(f"this is a piece of a run: only its traces were checked, and only against {manifest.name}")
         self._details.skipped_events = piece.skipped

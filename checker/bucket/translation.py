@@ -22,7 +22,7 @@ _ERROR_ACTIONS: Final = {200: "ErrorIn200", 500: "ServerError", 503: "SlowDown"}
 _CallEvent = Invoke | Execute | Return | GiveUp
 
 
-class Step(NamedTuple):
+class S3LogStep(NamedTuple):
     """An element of `Steps` in S3Logs.tla, and the event that it stands for."""
 
     text: str
@@ -96,7 +96,7 @@ class Translation:
         has_written = call.has_succeeded and (call.request.written_keys or call.request.operation == "UploadPartCopy")
         return call.invoke.call in self._gaps and (not has_written or self._is_repeated_completion(call))
 
-    def _steps(self, events: list[_CallEvent]) -> Iterator[Step]:
+    def _steps(self, events: list[_CallEvent]) -> Iterator[S3LogStep]:
         last = {event.call: event for event in events}
         for event in events:
             call = self.calls[event.call]
@@ -110,7 +110,7 @@ class Translation:
                 actions = list(self._actions(call, event, key, is_over))
                 if is_over and "Return" not in dict(actions):
                     actions.append(("Forget", ""))
-                yield from (Step(f'<<"{name}",{slot}{value and ","}{value}>>', event) for name, value in actions)
+                yield from (S3LogStep(f'<<"{name}",{slot}{value and ","}{value}>>', event) for name, value in actions)
             if is_over:
                 del self._slots[event.call]
 

@@ -19,7 +19,7 @@ from checker.history.models.append import AppendLists
 from checker.history.models.bank import Bank
 from checker.history.models.counter import Counter
 from checker.history.models.key_value import KeyValue
-from checker.history.models.lock import Lease, Lock
+from checker.history.models.lock import ExpiringLock, Lock
 from checker.history.models.long_fork import LongFork
 from checker.history.models.mutex import Mutex
 from checker.history.models.queues import AtLeastOnceQueue, FifoQueue, UnorderedQueue
@@ -43,7 +43,7 @@ _MODELS: Final[tuple[Model, ...]] = (
     AtLeastOnceQueue(),
     Mutex(),
     Lock(),
-    Lease(),
+    ExpiringLock(),
     Bank(),
     Watch(),
     Sessions(),

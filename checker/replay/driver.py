@@ -24,7 +24,7 @@ from checker.tla.libraries import module_texts
 from checker.tla.literals import ABSENT, model_constants, with_model_values
 from checker.tla.tla_source import Source, one_line
 from checker.trace.manifest import GENERATED_MODULE, EventKind, Manifest
-from checker.trace.mapping import Spec, Step, listed
+from checker.trace.mapping import MappedStep, Spec, listed
 
 STEP: Final = "traceStep"
 """The name of the TLA+ variable that tracks progress within an event that stands for several steps.
@@ -306,7 +306,7 @@ def _quote(module: str, error: str) -> str:
 
 def _replay(kind: EventKind, spec: Spec) -> str:
     """Return the TLA+ action that replays one kind of event, with a disjunct for each of the event's steps."""
-    steps = kind.transition.steps or (Step((*_snapshot(kind), "UNCHANGED TraceVariables")),)
+    steps = kind.transition.steps or (MappedStep((*_snapshot(kind), "UNCHANGED TraceVariables")),)
     before = list(_observations(kind, spec, "")) if kind.transition.observed == "before" else []
     after = list(_observations(kind, spec, "'")) if kind.transition.observed == "after" else []
     if len(steps) == 1:
@@ -315,7 +315,7 @@ def _replay(kind: EventKind, spec: Spec) -> str:
     return conjunction([*(f"{STEP} = <<0, 0>> => ({formula})" for formula in before), "\n".join(disjuncts)])
 
 
-def _step(steps: Sequence[Step], number: int, after: Sequence[str]) -> Iterator[str]:
+def _step(steps: Sequence[MappedStep], number: int, after: Sequence[str]) -> Iterator[str]:
     """Yield the TLA+ conjuncts of an event's step `number`, counted from 1.
 
     The last step also gets those in `after`.

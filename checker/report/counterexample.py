@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from checker.report.page import templates
 from checker.tla import tla_value
-from checker.tla.counterexample import Counterexample, Step
+from checker.tla.counterexample import Counterexample, CounterexampleStep
 from checker.tla.tla_value import Function, Set, Text, Value
 
 CHANGES_MAX: Final = 12
@@ -39,7 +39,7 @@ def as_html(model: str, problem: str, behaviour: Counterexample, about: Sequence
     )
 
 
-def changes(before: Step | None, after: Step) -> Iterator[Change]:
+def changes(before: CounterexampleStep | None, after: CounterexampleStep) -> Iterator[Change]:
     """Yield the differences between two consecutive states. If `before` is None, yield every variable."""
     for name, new in after.values.items():
         old = before.values.get(name, "") if before else ""

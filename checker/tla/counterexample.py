@@ -11,7 +11,7 @@ _PLACE: Final = re.compile(r"\s*line (\d+), col \d+ to line \d+, col \d+ of modu
 _VARIABLE: Final = re.compile(r"^(?:/\\ )?(\w+) = ", re.MULTILINE)
 
 
-class Step(msgspec.Struct, frozen=True):
+class CounterexampleStep(msgspec.Struct, frozen=True):
     """A state of a TLC counterexample, and the action that led to it.
 
     `place` is the action's location as `File.tla:line`, or "". `values` has each variable's value as TLC printed it.
@@ -33,25 +33,25 @@ class Counterexample(msgspec.Struct, frozen=True):
         stutters: Whether the behaviour stays in its last state forever.
     """
 
-    steps: list[Step] = []
+    steps: list[CounterexampleStep] = []
     loop: int | None = None
-    closing: Step | None = None
+    closing: CounterexampleStep | None = None
     stutters: bool = False
 
 
 def parse(states: Sequence[str]) -> Counterexample:
     """Parse the states that TLC printed after a violation (`TlcResult.behaviour`) into a counterexample."""
-    steps: list[Step] = []
+    steps: list[CounterexampleStep] = []
     for state in states:
         head = _HEAD.match(state.partition("\n")[0])
         action = head[4] if head else "Initial predicate"
         found = _PLACE.search(action)
         action, place = _PLACE.sub("", action), f"{found[2]}.tla:{found[1]}" if found else ""
         if head and head[2] and 0 < (loop := int(head[1])) <= len(steps):
-            return Counterexample(steps, loop, Step(action, place, steps[loop - 1].values))
+            return Counterexample(steps, loop, CounterexampleStep(action, place, steps[loop - 1].values))
         if head and head[3]:
             return Counterexample(steps, stutters=True)
         pieces = _VARIABLE.split(state)
         values = {name: " ".join(value.split()) for name, value in zip(pieces[1::2], pieces[2::2], strict=True)}
-        steps.append(Step(action, place, values))
+        steps.append(CounterexampleStep(action, place, values))
     return Counterexample(steps)

@@ -47,7 +47,7 @@ class End(msgspec.Struct):
     numbers: dict[int, int] = {}
 
 
-class Checkpoint(msgspec.Struct, kw_only=True):
+class ReplayCheckpoint(msgspec.Struct, kw_only=True):
     """The saved state from which the check of a long run continues with the next piece of its traces.
 
     Attributes:

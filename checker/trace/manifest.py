@@ -22,7 +22,7 @@ from checker.errors import CannotCheck
 from checker.resources import are_ours
 from checker.scope import Release, Scope, SpecScope
 from checker.trace import otlp
-from checker.trace.mapping import Conjuncts, Field, Log, Observed, Order, Selector, Spec, Step, Transition, Where
+from checker.trace.mapping import Conjuncts, Field, Log, MappedStep, Observed, Order, Selector, Spec, Transition, Where
 from checker.trace.slots import HashName
 
 DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node", "value"]
@@ -361,7 +361,7 @@ _CausesFile = dict[str, bool | int | str | list[str | int] | dict[str, str | lis
 class _KindFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     replay: str | None = None
     action: Conjuncts | None = None
-    steps: tuple[str | Step, ...] = ()
+    steps: tuple[str | MappedStep, ...] = ()
     snapshot: dict[str, str] = {}
     observed: Observed = "after"
     names: tuple[str, ...] = ()
@@ -617,7 +617,9 @@ def _kind(name: str, kind: _KindFile, file: _File, errors: list[str]) -> EventKi
         errors.append(f"event.{name}: has {' and '.join(given)}; with [spec], give one of action, steps and snapshot")
     sources = {key: Field(each) if isinstance(each, str) else each for key, each in (file.fields | kind.fields).items()}
     steps = (
-        [Step(kind.action)] if kind.action else [Step(each) if isinstance(each, str) else each for each in kind.steps]
+        [MappedStep(kind.action)]
+        if kind.action
+        else [MappedStep(each) if isinstance(each, str) else each for each in kind.steps]
     )
     unspecified: _CausesFile = {"any": file.spec is not None or file.log is not None}
     return EventKind(

@@ -108,7 +108,7 @@ class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     segment_events: Positive = 2_000
 
 
-class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class MappedStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A step of the spec, for an event that may stand for several steps in sequence.
 
     The TLA+ `action` is taken exactly once or, if `repeat` is given, from zero to `repeat` times.
@@ -129,7 +129,7 @@ class Transition:
         snapshot: The TLA+ value of each variable, if the event logs the whole state. Otherwise empty.
     """
 
-    steps: tuple[Step, ...]
+    steps: tuple[MappedStep, ...]
     observed: Observed
     snapshot: Mapping[str, str]
 

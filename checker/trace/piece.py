@@ -19,7 +19,7 @@ from typing import Any, Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.trace.checkpoint import Checkpoint, End, Followed
+from checker.trace.checkpoint import End, Followed, ReplayCheckpoint
 from checker.trace.load import COMMON_FIELDS, Event, TraceFile, Traces, spelled, trace_files
 from checker.trace.manifest import Manifest
 from checker.trace.slots import in_slots
@@ -72,11 +72,13 @@ class Piece(Traces):
 
     is_piece = True
 
-    def __init__(self, run_dir: Path, manifest: Manifest, nodes: Sequence[str], before: Checkpoint | None) -> None:
+    def __init__(
+        self, run_dir: Path, manifest: Manifest, nodes: Sequence[str], before: ReplayCheckpoint | None
+    ) -> None:
         if manifest.checkpoint is None:
             raise CannotCheck(f"{manifest.path}: has no [checkpoint], so its runs can only be checked whole")
         files = trace_files(run_dir / "traces")
-        self.checkpoint = before or Checkpoint(nodes=(), is_whole=False)
+        self.checkpoint = before or ReplayCheckpoint(nodes=(), is_whole=False)
         self.checkpoint.admit((*nodes, *(file.node for file in files)), shape_of_state(manifest))
         super().__init__(manifest, self.checkpoint.nodes)
         self.behaviours: list[array[int]] = []
@@ -93,7 +95,7 @@ class Piece(Traces):
             self.checkpoint.is_whole = self._from_first_start == set(self.nodes)
         self._add_all(list(_ordered(chains)))
 
-    def advance(self, ends: Mapping[int, State]) -> Checkpoint:
+    def advance(self, ends: Mapping[int, State]) -> ReplayCheckpoint:
         """Update the checkpoint to the end of this piece of the run, and return it.
 
         `ends` has the final state of each accepted key, by the key's number. Any other replayed key is dropped from the

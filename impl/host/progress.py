@@ -22,7 +22,7 @@ _ERASE: Final = "\r\x1b[K"
 
 
 @dataclass(eq=False)
-class Step:
+class ProgressStep:
     """A step of a command in the progress display, with its description and monotonic start time."""
 
     text: str
@@ -33,14 +33,14 @@ class Step:
         self.text = text
 
 
-_steps: Final[list[Step]] = []
+_steps: Final[list[ProgressStep]] = []
 _writing: Final = threading.RLock()
 
 
 @contextmanager
-def progress(text: str) -> Iterator[Step]:
+def progress(text: str) -> Iterator[ProgressStep]:
     """Show a text and the elapsed time on standard error during a `with` block. The innermost block is shown."""
-    step, ended = Step(text), threading.Event()
+    step, ended = ProgressStep(text), threading.Event()
     heartbeat = None if _steps else threading.Thread(target=_beat, args=(ended,), name="progress", daemon=True)
     _steps.append(step)
     if heartbeat:

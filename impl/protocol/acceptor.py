@@ -1,7 +1,8 @@
 """The Paxos acceptor of one register, as pure steps named after the actions Promise, Accept, Adopt and so on.
 
-Each step takes a register and a message, and returns a `Step` with the new register, whether the step was taken, and
-its trace event. The caller must make the register and the event durable together before it responds. See Register.tla.
+Each step takes a register and a message, and returns an `AcceptorStep` with the new register, whether the step was
+taken, and its trace event. The caller must make the register and the event durable together before it responds.
+See Register.tla.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +17,7 @@ from impl.protocol.messages import Accept, Prepare, Read, State
 from impl.protocol.operations import Change
 
 
-class Step(msgspec.Struct, frozen=True):
+class AcceptorStep(msgspec.Struct, frozen=True):
     """An acceptor's decision about one register, which the caller must make durable before it responds.
 
     Attributes:
@@ -61,7 +62,7 @@ def traced(head: Head | None) -> TracedHead:
     }
 
 
-def on_prepare(register: Register, request: Prepare) -> Step:
+def on_prepare(register: Register, request: Prepare) -> AcceptorStep:
     """Return the step that promises `request.ballot`, or a refusal unless it exceeds the current promise.
 
     Spec: Promise, Refuse.
@@ -82,7 +83,7 @@ def on_prepare(register: Register, request: Prepare) -> Step:
     return _taken(register, promised, promise)
 
 
-def on_accept(register: Register, request: Accept) -> Step:
+def on_accept(register: Register, request: Accept) -> AcceptorStep:
     """Return the step that accepts the request's head, or a refusal if a higher ballot is promised (spec: Accept).
 
     Accepting also promises `request.next`, which lets the coordinator skip the prepare of its next write.
@@ -111,7 +112,7 @@ def may_adopt(register: Register, accepted: Ballot) -> bool:
     return accepted > register.accepted and accepted >= register.promised
 
 
-def on_adopt(register: Register, path: str, read: str, found: State) -> Step:
+def on_adopt(register: Register, path: str, read: str, found: State) -> AcceptorStep:
     """Return the step that copies the accepted head from `found`, another replica's state (spec: Adopt).
 
     The step is taken only if `may_adopt` allows it. It works like a delayed accept request, except that no next ballot
@@ -119,7 +120,7 @@ def on_adopt(register: Register, path: str, read: str, found: State) -> Step:
     returned `found`.
     """
     if not may_adopt(register, found.accepted):
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     head = found.head
     adopt = events.Adopt(
         path=path,
@@ -148,7 +149,7 @@ def on_claim(
     change: Change,
     result: Result,
     group: ReplicaSet,
-) -> Step:
+) -> AcceptorStep:
     """Return the step in which a node accepts its own first proposal for a path, without a prepare (spec: Claim).
 
     The step is taken only if the register has never promised anything. That ensures that the ballot is used only once,
@@ -160,7 +161,7 @@ def on_claim(
         result: The result of applying `change` to a path that was never written.
     """
     if not is_unpromised(register):
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     claim = events.Claim(
         path=path,
         replicas=group.nodes,
@@ -192,15 +193,15 @@ def on_read(register: Register, request: Read) -> events.Report:
     )
 
 
-def _taken(before: Register, after: Register, event: events.TraceEvent) -> Step:
+def _taken(before: Register, after: Register, event: events.TraceEvent) -> AcceptorStep:
     """Return a step that changes the register, after asserting the acceptor's invariants."""
     assert after.promised >= before.promised, "a promise is never revoked"
     assert after.accepted <= after.promised, "accepting a ballot also promises it"
     assert after.accepted == before.accepted or after.accepted >= before.promised, "nothing is accepted below a promise"
-    return Step(after, True, event)
+    return AcceptorStep(after, True, event)
 
 
-def _refuse(register: Register, step: str, ballot: Ballot, path: str, cause: str) -> Step:
+def _refuse(register: Register, step: str, ballot: Ballot, path: str, cause: str) -> AcceptorStep:
     refusal = events.Refuse(
         path=path,
         cause=_causes(cause),
@@ -210,7 +211,7 @@ def _refuse(register: Register, step: str, ballot: Ballot, path: str, cause: str
         was_accepted=known(register.accepted),
         was_generation=register.generation,
     )
-    return Step(register, False, refusal)
+    return AcceptorStep(register, False, refusal)
 
 
 def _causes(cause: str) -> tuple[str, ...]:

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from impl.base.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version, present, vacant
 from impl.protocol import events
-from impl.protocol.acceptor import Step, known
+from impl.protocol.acceptor import AcceptorStep, known
 from impl.protocol.messages import State
 
 
@@ -80,7 +80,7 @@ def on_collect(
     read: str,
     accepted: Ballot,
     states: Mapping[str, State],
-) -> Step:
+) -> AcceptorStep:
     """Return the step that deletes the row of a tombstone (spec: Collect, and then Floor).
 
     The step is taken only if the register is still a forgettable tombstone at the ballot `accepted`. Its promise and
@@ -95,7 +95,7 @@ def on_collect(
         states: The reports of all replicas, by node id. The caller must have checked them with `may_collect`.
     """
     if register.accepted != accepted or not is_forgettable(register):
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     collect = events.Collect(
         path=path,
         cause=tuple(state.event for state in states.values() if state.event),
@@ -111,7 +111,7 @@ def on_collect(
     assert register.head is None or not register.head.versions, "no version is ever forgotten"
     promised = max([register.promised, *(state.promised for state in states.values())])
     left = Register(promised, NO_BALLOT, vacant(register.generation))
-    return Step(left, True, collect, forgets=True)
+    return AcceptorStep(left, True, collect, forgets=True)
 
 
 def named_by(head: Head) -> Iterator[Version]:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from impl.base.errors import InvalidArgument, MembershipConflict
 from impl.base.model import UNPROMISED, Ballot, Head, Register, ReplicaSet, joint
 from impl.protocol import events
-from impl.protocol.acceptor import Step, known, traced
+from impl.protocol.acceptor import AcceptorStep, known, traced
 from impl.protocol.messages import State
 from impl.protocol.placement import Site, Table, place
 
@@ -287,7 +287,7 @@ def agreed_on(move: int, read: str, source: ReplicaSet, states: Mapping[str, Sta
     return AgreedCopy(move, read, whole.accepted, whole.head, agreeing) if source.is_quorum(agreeing) else None
 
 
-def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) -> Step:
+def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) -> AcceptorStep:
     """Return the step that stores a head of a slot which is moving to this node (spec: Copy).
 
     The register also takes the highest promise of the replicas that agree on the head. The step is not taken if the
@@ -296,7 +296,7 @@ def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) 
     """
     ballot, head = agreed.ballot, agreed.head
     if not (register == floor or register.promised <= ballot or register.accepted == ballot):
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     promised = max(register.promised, *(state.promised for state in agreed.states.values()))
     assert register.accepted <= ballot <= promised, "a copy takes nothing back"
     copy = events.Copy(
@@ -312,15 +312,15 @@ def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) 
         was_accepted=known(register.accepted),
         was_generation=register.generation,
     )
-    return Step(Register(promised, ballot, head, register.archived, register.is_finalized), True, copy)
+    return AcceptorStep(Register(promised, ballot, head, register.archived, register.is_finalized), True, copy)
 
 
-def on_drop(register: Register, path: str) -> Step:
+def on_drop(register: Register, path: str) -> AcceptorStep:
     """Return the step that deletes a register in a slot that this node does not hold (spec: Drop).
 
     The register's promise is not kept, because it has moved to the new replicas with the slot.
     """
-    return Step(UNPROMISED, True, events.Drop(path=path), forgets=True)
+    return AcceptorStep(UNPROMISED, True, events.Drop(path=path), forgets=True)
 
 
 def _towards(old: tuple[str, ...], new: tuple[str, ...], states: Mapping[str, MemberState]) -> tuple[str, ...]:

@@ -92,7 +92,7 @@ class JointTally(Tally):
         return None if self._group.is_quorum({*self.taken, *self._silent}, self._size) else "impossible"
 
 
-class Lease(msgspec.Struct, frozen=True):
+class BallotLease(msgspec.Struct, frozen=True):
     """A coordinator's right to propose at `ballot` without a prepare.
 
     `states` holds, by node id, the replies of a read quorum that promised the ballot while accepting the previous
@@ -130,7 +130,7 @@ def may_claim(node: str, group: ReplicaSet, own: Register) -> bool:
     return node == group.preferred and is_unpromised(own)
 
 
-def still_holds(lease: Lease, promised: Ballot) -> bool:
+def still_holds(lease: BallotLease, promised: Ballot) -> bool:
     """Return whether a lease to skip the prepare may still be valid, given the ballot that one replica has promised.
 
     The result is false if the replica has promised a higher ballot, or nothing at all. A lower promise is acceptable,
@@ -170,7 +170,7 @@ def propose(change: Change, ballot: Ballot, following: Ballot, states: Mapping[s
     )
 
 
-def lease_after(proposal: Proposal, tally: Tally, group: ReplicaSet) -> Lease | None:
+def lease_after(proposal: Proposal, tally: Tally, group: ReplicaSet) -> BallotLease | None:
     """Return the lease to skip the next prepare, or None unless a read quorum has promised `proposal.next`.
 
     `tally` holds the replies to the proposal's accept request.
@@ -183,7 +183,7 @@ def lease_after(proposal: Proposal, tally: Tally, group: ReplicaSet) -> Lease | 
     if not proposal.next or len(promised) < group.read_quorum:
         return None
     assert tally.ballot == proposal.ballot, "a lease comes from the replies to its own proposal"
-    return Lease(proposal.next, promised)
+    return BallotLease(proposal.next, promised)
 
 
 def lowest_sent(sent_at_generation: int | None, result: Result) -> int | None:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from impl.base.model import UNPROMISED, Ballot, Register, ReplicaSet, vacant
 from impl.protocol import events
-from impl.protocol.acceptor import Step, known
+from impl.protocol.acceptor import AcceptorStep, known
 from impl.protocol.messages import State
 from impl.protocol.proposer import highest_accepted
 
@@ -59,7 +59,9 @@ def is_sole_receiver(group: ReplicaSet, node_id: str) -> bool:
     return group.target.nodes == (node_id,) and node_id not in group.source.nodes
 
 
-def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str, State], group: ReplicaSet) -> Step:
+def on_rejoin(
+    register: Register, path: str, ballot: Ballot, states: Mapping[str, State], group: ReplicaSet
+) -> AcceptorStep:
     """Return the step that restores a lost register from the latest head of the other replicas (spec: Rejoin).
 
     `states` holds, by node id, the replies of the replicas that have promised this node's `ballot`. The step is not
@@ -70,7 +72,7 @@ def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str
     propose that head to the others. The replica's records about the origin are not restored.
     """
     if register.promised:
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     found = highest_accepted(states)
     holders = sum(state.accepted == found.accepted for state in states.values())
     accepted = found.accepted if not found.accepted or holders >= group.write_quorum else ballot
@@ -90,13 +92,13 @@ def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str
         write_id=head.last_write_id if head else None,
     )
     kept = head if accepted or not generation else vacant(generation)
-    return Step(Register(ballot, accepted, kept), True, rejoin)
+    return AcceptorStep(Register(ballot, accepted, kept), True, rejoin)
 
 
-def on_recover(promised_round: int, ballot: Ballot, rejoin: Callable[[Register], Step]) -> Step:
+def on_recover(promised_round: int, ballot: Ballot, rejoin: Callable[[Register], AcceptorStep]) -> AcceptorStep:
     """Return the step that restores a register with a corrupt row, by calling `rejoin` on an empty register.
 
     The step is not taken unless the round of `ballot` exceeds `promised_round`, an upper bound on the promise in the
     lost row.
     """
-    return rejoin(UNPROMISED) if ballot.round > promised_round else Step(UNPROMISED, False, None)
+    return rejoin(UNPROMISED) if ballot.round > promised_round else AcceptorStep(UNPROMISED, False, None)

@@ -31,7 +31,7 @@ from impl.base.model import (
     attribute,
 )
 from impl.protocol import events
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import AcceptorStep
 from impl.protocol.lineage import lineage_of
 from impl.protocol.versions import has_history
 
@@ -167,7 +167,7 @@ def on_confirm(
     by: Literal["ship", "probe", "learned"],
     cause: str,
     is_finalized: bool = False,
-) -> Step:
+) -> AcceptorStep:
     """Return the step that records that the origin holds a generation of a path (spec: Confirm).
 
     The step is not taken if as much is already recorded. Nor is it taken if the path has been collected, because
@@ -180,7 +180,7 @@ def on_confirm(
             this is the register's first shipment.
     """
     if register.is_floor or (generation, is_finalized) <= (register.archived, register.is_finalized):
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     confirm = events.Confirm(
         path=path,
         cause=(cause,) if cause else (),
@@ -195,12 +195,12 @@ def on_confirm(
         register, archived=generation, is_finalized=is_finalized, quarantined=quarantined
     )
     assert confirmed.archived >= register.archived, "only an invalidation lowers what is on record"
-    return Step(confirmed, True, confirm)
+    return AcceptorStep(confirmed, True, confirm)
 
 
 def on_finalize(
     register: Register, path: str, generation: int, waited_s: float, request_lifetime_s: float, cause: str
-) -> Step:
+) -> AcceptorStep:
     """Return the step that records that no older request can replace a generation at the origin (spec: Finalize).
 
     The caller must have waited at least `request_lifetime_s`, and then found the generation still at the origin.
@@ -208,7 +208,7 @@ def on_finalize(
     finalized.
     """
     if register.archived != generation or register.is_finalized:
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     event = events.Finalize(
         path=path,
         cause=(cause,) if cause else (),
@@ -218,26 +218,26 @@ def on_finalize(
         was_archived=register.archived,
         was_finalized=register.is_finalized,
     )
-    return Step(msgspec.structs.replace(register, is_finalized=True), True, event)
+    return AcceptorStep(msgspec.structs.replace(register, is_finalized=True), True, event)
 
 
-def on_invalidate(register: Register, path: str, generation: int, cause: str) -> Step:
+def on_invalidate(register: Register, path: str, generation: int, cause: str) -> AcceptorStep:
     """Return the step that erases a wrong record that the origin holds `generation` (spec: Invalidate).
 
     The head is then shipped again. The step is not taken if another generation is recorded.
     """
     if register.archived != generation:
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
     event = events.Invalidate(
         path=path,
         cause=(cause,) if cause else (),
         was_archived=register.archived,
         was_finalized=register.is_finalized,
     )
-    return Step(msgspec.structs.replace(register, archived=0, is_finalized=False), True, event)
+    return AcceptorStep(msgspec.structs.replace(register, archived=0, is_finalized=False), True, event)
 
 
-def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
+def on_quarantine(register: Register, generation: int, why: Quarantine) -> AcceptorStep:
     """Return the step that takes a head out of the shipping queue, because the origin refuses it.
 
     The step is not taken if the head no longer has `generation`, or is already shipped and `why` is not a conflict. The
@@ -246,19 +246,19 @@ def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
     """
     is_held = register.archived >= register.generation and not why.is_conflict
     if register.generation != generation or is_held or register.quarantined == why:
-        return Step(register, False, None)
-    return Step(msgspec.structs.replace(register, quarantined=why), True, None)
+        return AcceptorStep(register, False, None)
+    return AcceptorStep(msgspec.structs.replace(register, quarantined=why), True, None)
 
 
-def on_conflict_over(register: Register, generation: int) -> Step:
+def on_conflict_over(register: Register, generation: int) -> AcceptorStep:
     """Return the step that clears a head's conflict, once the origin holds the head's object again.
 
     The step is taken only if the head still has `generation` and is quarantined for a conflict. The spec has no such
     action.
     """
     if register.generation != generation or register.quarantined is None or not register.quarantined.is_conflict:
-        return Step(register, False, None)
-    return Step(msgspec.structs.replace(register, quarantined=None), True, None)
+        return AcceptorStep(register, False, None)
+    return AcceptorStep(msgspec.structs.replace(register, quarantined=None), True, None)
 
 
 def may_evict(register: Register) -> bool:

@@ -48,7 +48,7 @@ from impl.server.main import node_environment, serve
 from impl.server.quickstart import QuickstartOptions, TrialDirectory
 from impl.server.recover_config import Sections
 from impl.server.services import master_keys
-from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
+from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
 from impl.services.recovery.verification import RecoveryCheck, verify
 from impl.storage.layout import AGREED_SETTINGS
 
@@ -163,7 +163,7 @@ class _Found:
     """
 
     place: Location
-    checkpoint: Checkpoint
+    checkpoint: ClusterCheckpoint
     check: RecoveryCheck
     epoch: int
 
@@ -309,7 +309,7 @@ async def _prefix_in(origin_bucket: OriginBucket, prefix: str) -> str:
     return prefix
 
 
-def _require_home(place: Location, checkpoint: Checkpoint) -> None:
+def _require_home(place: Location, checkpoint: ClusterCheckpoint) -> None:
     """Raise Unrecoverable if a checkpoint was read from a copy of its bucket's origin.
 
     The bucket still names the original location, so the recovery would fence and use the original.

@@ -28,7 +28,7 @@ from impl.base.errors import AmberioError, DiskFailed, InternalError, Overloaded
 from impl.base.model import NO_BALLOT, UNPROMISED, Register, Rows
 from impl.base.signals import Signal
 from impl.protocol import events
-from impl.protocol.acceptor import Step, raised_floor, raised_floors
+from impl.protocol.acceptor import AcceptorStep, raised_floor, raised_floors
 from impl.storage.commits import GroupCommits
 from impl.storage.digests import SlotDigests
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
@@ -372,7 +372,7 @@ class Registers(Collector):
         for path in (*self._cold[disk], *self._flights(disk)):
             while path in self._cold[disk] or path in self._in_flight:
                 with suppress(RegisterLost):  # the steps ahead have failed, except one that recovers the register
-                    await self.apply(path, self._slot_of(path), lambda register: Step(register, False, None))
+                    await self.apply(path, self._slot_of(path), lambda register: AcceptorStep(register, False, None))
                     break
 
     def _flights(self, disk: DataDisk) -> dict[str, _Flight]:
@@ -667,7 +667,7 @@ class Registers(Collector):
         If the register is not in memory, reading the corrupt row marks the register as lost and starts its recovery.
         """
         done: asyncio.Future[Committed | AmberioError] = self._loop.create_future()
-        self.apply_then(path, self._slot_of(path), lambda register: Step(register, True, None), into(done))
+        self.apply_then(path, self._slot_of(path), lambda register: AcceptorStep(register, True, None), into(done))
         return done
 
     def after_repair(self, disk: DataDisk, lost: Sequence[str], no_longer_waiting: Waiting) -> None:

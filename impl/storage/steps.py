@@ -9,7 +9,7 @@ import structlog
 
 from impl.base.errors import AmberioError
 from impl.base.model import Register
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import AcceptorStep
 
 MORE_BYTES_MAX: Final = 128
 T = TypeVar("T")
@@ -34,8 +34,8 @@ class Committed(msgspec.Struct, frozen=True):
     event_id: str
 
 
-Decide = Callable[[Register], Step]
-Recover = Callable[[int], Step]
+Decide = Callable[[Register], AcceptorStep]
+Recover = Callable[[int], AcceptorStep]
 """A function that decides the step for a lost register, given an upper bound on the rounds that it had promised."""
 OnRead = Callable[[Register | AmberioError], None]
 OnCommitted = Callable[[Committed | AmberioError], None]
@@ -74,7 +74,7 @@ class PendingStep:
     __slots__ = ("decide", "done", "encoded", "found", "number", "path", "size_bytes", "slot", "step")
 
     def __init__(
-        self, path: str, slot: int, found: Register, step: Step, done: OnCommitted, decide: Decide | None = None
+        self, path: str, slot: int, found: Register, step: AcceptorStep, done: OnCommitted, decide: Decide | None = None
     ) -> None:
         self.path = path
         self.slot = slot

@@ -73,7 +73,9 @@ def traces() -> Members:
 
 
 def manifests() -> Members:
-    yield from _schema(manifest_schema())
+    # The fixture of 1.0.0 knows the class MappedStep as Step. No manifest contains either name.
+    for owner, member in _schema(manifest_schema()):
+        yield owner.replace("MappedStep", "Step"), member.replace("MappedStep", "Step")
     yield from ((f"verdict:{owner}", member.rstrip("!")) for owner, member in _schema(msgspec.json.schema(Verdict)))
 
 

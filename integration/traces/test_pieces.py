@@ -18,7 +18,7 @@ from checker.replay.replay import Replay
 from checker.tla import tlc
 from checker.trace import checkpoint, piece
 from checker.trace.behaviours import by_key
-from checker.trace.checkpoint import Checkpoint
+from checker.trace.checkpoint import ReplayCheckpoint
 from checker.trace.load import Traces, load
 from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
@@ -41,7 +41,7 @@ class Checked:
 
     refused: dict[str, str]
     skipped: int = 0
-    checkpoint: Checkpoint | None = None
+    checkpoint: ReplayCheckpoint | None = None
 
 
 def replayed(traces: Traces, own: Sequence["array[int]"], checked: Checked, manifest: Manifest = MANIFEST) -> None:
@@ -82,7 +82,7 @@ def in_pieces(pieces: Sequence[Path], nodes: Sequence[str]) -> Checked:
         replayed(traces, traces.behaviours, checked, manifest)
         assert checked.checkpoint is not None
         checked.checkpoint.write(folder / "checkpoint.json")
-        checked.checkpoint = Checkpoint.read(folder / "checkpoint.json")
+        checked.checkpoint = ReplayCheckpoint.read(folder / "checkpoint.json")
     return checked
 
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from integration.week.monitoring import SPEEDUP
 from integration.week.resources import resources, thirds
-from integration.week.story import Step
+from integration.week.story import WeekStep
 from integration.week.week import Alert, Week
 
 
@@ -22,7 +22,7 @@ class Report:
         self._resources: list[Sequence[object]] = []
 
     @contextmanager
-    def recording(self, name: str, step: Step) -> Iterator[None]:
+    def recording(self, name: str, step: WeekStep) -> Iterator[None]:
         """Record the duration, operations, errors and alerts of the step that runs in the `with` block.
 
         Data anomalies, and client errors that the step does not allow, are added to `failures`. So are alerts and

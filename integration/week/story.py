@@ -25,7 +25,7 @@ LAST_MONDAY_S = 150
 
 
 @dataclass(frozen=True)
-class Step:
+class WeekStep:
     """A task or incident of the operator's week, with the conditions that must hold while it runs."""
 
     run: Callable[[Week], None]
@@ -37,14 +37,14 @@ class Step:
     """Whether the step always runs, even if `--only` does not name it."""
 
 
-STEPS: dict[str, Step] = {}
+STEPS: dict[str, WeekStep] = {}
 
 
 def step(**properties: bool) -> Callable[[Callable[[Week], None]], None]:
     """Return a decorator that appends a function to `STEPS`, under its name with hyphens for underscores."""
 
     def add(run: Callable[[Week], None]) -> None:
-        STEPS[run.__name__.replace("_", "-")] = Step(run, **properties)
+        STEPS[run.__name__.replace("_", "-")] = WeekStep(run, **properties)
 
     return add
 

@@ -61,7 +61,7 @@ class LoggedResponse(msgspec.Struct, frozen=True):
     fence: str = ""
 
 
-class Claim(NamedTuple):
+class TraceClaim(NamedTuple):
     """A trace event's statement about what a node found at the origin.
 
     Attributes:
@@ -216,7 +216,7 @@ def not_compared(run: TracedRun) -> list[str]:
     return [NOT_COMPARED] if run.traces.of_kinds(_KINDS + _SITE_KINDS) else []
 
 
-def false_claims(claims: Iterable[Claim], responses: Sequence[LoggedResponse]) -> Iterator[str]:
+def false_claims(claims: Iterable[TraceClaim], responses: Sequence[LoggedResponse]) -> Iterator[str]:
     """Yield a message for each claim that no logged response of the origin supports."""
     by_exchange = defaultdict[tuple[str, str], list[LoggedResponse]](list)
     for response in responses:
@@ -309,21 +309,21 @@ def _events(run: Path) -> Iterator[_Event]:
         yield from select_events(run / CACHE_TRACE, ("Ask",), _Event)
 
 
-def _claim_of(event: _Event) -> Claim | None:
+def _claim_of(event: _Event) -> TraceClaim | None:
     kind, node = event.event, event.node
     if kind == "Probe":  # Its exchange is named after the event that established the head.
         exchange = "".join(event.cause[:1])
-        return Claim(kind, node, exchange, _end_of_key(event.path), event.found_etag, event.found_generation)
+        return TraceClaim(kind, node, exchange, _end_of_key(event.path), event.found_etag, event.found_generation)
     if kind == "Ask" and event.source == "object" and event.key:  # The object is its ETag, size and time.
         etag = event.key[0].get("object", "").rsplit(" ", 2)[0]
-        return Claim(kind, node, event.request, _end_of_key(event.key[0].get("key", "")), etag or None)
+        return TraceClaim(kind, node, event.request, _end_of_key(event.key[0].get("key", "")), etag or None)
     if kind == "Ask" and event.source == "origin":
-        return Claim(kind, node, event.lookup, _end_of_key(event.subject), event.etag)
+        return TraceClaim(kind, node, event.lookup, _end_of_key(event.subject), event.etag)
     if kind == "Fetch" and event.exchange:
         generation = event.version.rpartition(" ")[2]
         if event.is_labelled and generation.isdecimal():
-            return Claim(kind, node, event.exchange, event.origin_key, "", int(generation))
-        return Claim(kind, node, event.exchange, event.origin_key, event.version)
+            return TraceClaim(kind, node, event.exchange, event.origin_key, "", int(generation))
+        return TraceClaim(kind, node, event.exchange, event.origin_key, event.version)
     return None
 
 
@@ -335,7 +335,7 @@ def _end_of_key(path: str) -> str:
     return "" if path.startswith("/") else path.split("/", 1)[-1]
 
 
-def _described(found: Claim | LoggedResponse) -> str:
+def _described(found: TraceClaim | LoggedResponse) -> str:
     if found.etag is None:
         return "no object"
     return f"the object {found.etag}".strip() + (f" of generation {found.generation}" if found.generation else "")

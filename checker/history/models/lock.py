@@ -13,7 +13,7 @@ from checker.operations import Operation
 from checker.verdict import Anomaly
 
 
-class Lease(Model):
+class ExpiringLock(Model):
     """The model of a lock that may expire at any time, so that only its fencing tokens protect the resource.
 
     Each grant must have a higher token than earlier grants, and the resource must never go back to an older token.
@@ -45,11 +45,11 @@ class Lease(Model):
             yield Anomaly("unfenced-write", text, (earlier, later))
 
 
-class Lock(Lease):
-    """The model of a lock with fencing tokens, as in `Lease`, that has only one holder until it is released."""
+class Lock(ExpiringLock):
+    """The model of a lock with fencing tokens, as in `ExpiringLock`, that has one holder until it is released."""
 
     name = "lock"
-    promise = f"The lock has one holder at a time. {Lease.promise}"
+    promise = f"The lock has one holder at a time. {ExpiringLock.promise}"
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
         yield from super().check(operations)

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Final
 
 from checker.history.s3.calls import NOT_SENT, READS, S3Exchange, grouped
-from checker.history.s3.keys import ABSENT, NOTHING, KeyHistory, Step
+from checker.history.s3.keys import ABSENT, NOTHING, KeyHistory, KeyStep
 from checker.history.s3.order import contradiction, has_order
 from checker.history.s3.promises import Findings
 
@@ -134,7 +134,7 @@ def _has_winner(key: KeyHistory, loser: S3Exchange) -> bool:
     )
 
 
-def _check_order(promise: str, key: KeyHistory, steps: Sequence[Step], findings: Findings, states_max: int) -> bool:
+def _check_order(promise: str, key: KeyHistory, steps: Sequence[KeyStep], findings: Findings, states_max: int) -> bool:
     exists = has_order(steps, states_max)
     if exists:
         findings.held[promise] += sum(step.found is not None and not step.is_optional for step in steps)

@@ -31,7 +31,7 @@ NOTHING: Final = ObservedValue(ABSENT)
 SOMETHING: Final = ObservedValue(ABSENT, is_equal=False)
 
 
-class Step(NamedTuple):
+class KeyStep(NamedTuple):
     """An S3 call as an atomic step on one key, which takes effect between its invocation and `latest_us`.
 
     Attributes:
@@ -71,8 +71,8 @@ class KeyHistory:
         attempts = [call for call in current if call.request.action in WRITES]
         self.writes = [self._write(call, attempts) for call in attempts if call.outcome != "failed"]
         in_time = [call for call in current if call.return_us < self.end_us]
-        self.reads = [Step(call, call.return_us, found) for call in in_time if (found := self._read(call))]
-        self.refusals = [Step(call, call.return_us, found) for call in in_time if (found := self._refusal(call))]
+        self.reads = [KeyStep(call, call.return_us, found) for call in in_time if (found := self._read(call))]
+        self.refusals = [KeyStep(call, call.return_us, found) for call in in_time if (found := self._refusal(call))]
 
     def with_etag(self, etag: str) -> ObservedValue:
         """Return the value that a reply with this ETag has observed.
@@ -113,12 +113,12 @@ class KeyHistory:
         writes = (each for each in among if each.request.action in WRITES and each is not call)
         return [each for each in writes if not each.precedes(first) and not call.precedes(each)]
 
-    def _write(self, call: S3Exchange, attempts: Sequence[S3Exchange]) -> Step:
+    def _write(self, call: S3Exchange, attempts: Sequence[S3Exchange]) -> KeyStep:
         request = call.request
         leaves = ABSENT if request.action in DELETES else body_digest(request.body)
         # Spec: `superseded` in CompleteMultipartUpload.
         may_be_superseded = bool(request.upload and not request.is_conditional and self.rivals(call, attempts))
-        return Step(call, call.latest_us, self._condition(call), leaves, not call.is_ok or may_be_superseded)
+        return KeyStep(call, call.latest_us, self._condition(call), leaves, not call.is_ok or may_be_superseded)
 
     def _condition(self, call: S3Exchange) -> ObservedValue | None:
         if not call.request.is_conditional or call.return_us >= self.end_us:

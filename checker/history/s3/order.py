@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from checker.history.s3.keys import ABSENT, Step
+from checker.history.s3.keys import ABSENT, KeyStep
 
 STATES_MAX: Final = 50_000
 SHRINKING_STATES_MAX: Final = 2_000
@@ -21,7 +21,7 @@ _State = tuple[int, str]
 """A state of the search: a bit mask of the remaining steps, and the key's value."""
 
 
-def has_order(steps: Sequence[Step], states_max: int = STATES_MAX) -> bool | None:
+def has_order(steps: Sequence[KeyStep], states_max: int = STATES_MAX) -> bool | None:
     """Return whether the steps of a key are linearizable, or None if the search exceeds `states_max` states.
 
     They are linearizable if some order agrees with real time and with the value that each step found.
@@ -41,7 +41,7 @@ def has_order(steps: Sequence[Step], states_max: int = STATES_MAX) -> bool | Non
     return False
 
 
-def contradiction(steps: Sequence[Step]) -> list[Step]:
+def contradiction(steps: Sequence[KeyStep]) -> list[KeyStep]:
     """Reduce steps that are not linearizable to a small subset that proves it.
 
     The subset has no valid order, whether or not the omitted writes took effect.
@@ -60,12 +60,12 @@ def contradiction(steps: Sequence[Step]) -> list[Step]:
     return [steps[at] for at in sorted(kept)]
 
 
-def _fits(step: Step, value: str) -> bool:
+def _fits(step: KeyStep, value: str) -> bool:
     return step.found is None or step.found.admits(value)
 
 
 class _Search:
-    def __init__(self, steps: Sequence[Step]) -> None:
+    def __init__(self, steps: Sequence[KeyStep]) -> None:
         mentioned = {None, ABSENT, *(step.found.value for step in steps if step.found)}
         self._steps = [
             step if step.leaves in mentioned else step._replace(leaves=_UNSEEN)
@@ -95,7 +95,7 @@ class _Search:
         if first.is_optional:
             yield left ^ bit, value
 
-    def _ready(self, left: int) -> list[tuple[int, Step]]:
+    def _ready(self, left: int) -> list[tuple[int, KeyStep]]:
         """Return (bit, step) for each remaining step that no other remaining step precedes, earliest end first."""
         ready, end_us = [], math.inf
         while left:

@@ -7,12 +7,12 @@ import pytest
 
 from checker.history import TracedRun
 from checker.history.amberio import claims
-from checker.history.amberio.claims import Claim, LoggedResponse, false_claims
+from checker.history.amberio.claims import LoggedResponse, TraceClaim, false_claims
 from checker.tests.amberio.test_history import REGISTER
 from checker.trace.load import Traces
 
 LOG = [LoggedResponse("n1", "x", "cluster/k", "e1", 3), LoggedResponse("n1", "y", "cluster/k", None)]
-TRUE = Claim("Probe", "n1", "x", "k", "e1", 3)
+TRUE = TraceClaim("Probe", "n1", "x", "k", "e1", 3)
 
 
 @pytest.mark.parametrize(
@@ -21,9 +21,9 @@ TRUE = Claim("Probe", "n1", "x", "k", "e1", 3)
         (TRUE, True),
         (TRUE._replace(generation=0), True),
         (TRUE._replace(etag=""), True),
-        (Claim("Probe", "n1", "y", "k", None), True),
-        (Claim("Probe", "n1", "z", "never/../sent", None), True),
-        (Claim("Probe", "n1", "z", "k", None), False),
+        (TraceClaim("Probe", "n1", "y", "k", None), True),
+        (TraceClaim("Probe", "n1", "z", "never/../sent", None), True),
+        (TraceClaim("Probe", "n1", "z", "k", None), False),
         (TRUE._replace(node="n2"), False),
         (TRUE._replace(exchange="y"), False),
         (TRUE._replace(key="other"), False),
@@ -31,7 +31,7 @@ TRUE = Claim("Probe", "n1", "x", "k", "e1", 3)
         (TRUE._replace(generation=2), False),
     ],
 )
-def test_a_claim_must_agree_with_the_response_of_its_exchange(claim: Claim, is_true: bool) -> None:
+def test_a_claim_must_agree_with_the_response_of_its_exchange(claim: TraceClaim, is_true: bool) -> None:
     assert any(false_claims([claim], LOG)) != is_true
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from checker.history import History, Operation, check_history, find_model
 from checker.history.s3.calls import Body, ListedItem, Piece, Reply, Request, S3Exchange, body_digest
-from checker.history.s3.keys import ABSENT, ObservedValue, Step
+from checker.history.s3.keys import ABSENT, KeyStep, ObservedValue
 from checker.history.s3.model import check_calls
 from checker.history.s3.order import STATES_MAX, contradiction, has_order
 from checker.history.s3.promises import PROMISES, Findings
@@ -144,7 +144,7 @@ def test_tlc_and_the_check_refuse_the_same_histories() -> None:
 
 
 @st.composite
-def steps(draw: st.DrawFn) -> list[Step]:
+def steps(draw: st.DrawFn) -> list[KeyStep]:
     count = draw(st.integers(1, 7))
     findings = st.builds(ObservedValue, st.sampled_from([ABSENT, ABSENT, "0", "1"]), st.booleans())
     drawn = []
@@ -154,11 +154,11 @@ def steps(draw: st.DrawFn) -> list[Step]:
         is_optional = leaves is not None and draw(st.booleans())
         end = math.inf if is_optional and draw(st.booleans()) else start + length
         found = draw(findings if leaves is None else st.none() | findings)
-        drawn.append(Step(get(start, start, ""), end, found, leaves, is_optional))
+        drawn.append(KeyStep(get(start, start, ""), end, found, leaves, is_optional))
     return drawn
 
 
-def by_brute_force(left: Sequence[Step], value: str = ABSENT) -> bool:
+def by_brute_force(left: Sequence[KeyStep], value: str = ABSENT) -> bool:
     for step in left:
         rest = [other for other in left if other is not step]
         if any(other.latest_us < step.call.invoke_us for other in rest):
@@ -179,7 +179,7 @@ def test_a_stale_read_is_reported_before_any_long_search(monkeypatch: pytest.Mon
 
 @settings(max_examples=400, deadline=None)
 @given(steps())
-def test_the_search_agrees_with_brute_force_and_its_witness_has_no_order(drawn: list[Step]) -> None:
+def test_the_search_agrees_with_brute_force_and_its_witness_has_no_order(drawn: list[KeyStep]) -> None:
     assert has_order(drawn) == by_brute_force(drawn)
     assert has_order(drawn) or not by_brute_force(contradiction(drawn))
 

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from checker.cli.main import app
 from checker.report.counterexample import Change, changes
-from checker.tla.counterexample import Step
+from checker.tla.counterexample import CounterexampleStep
 
 ALGORITHM = r"""---- MODULE Race ----
 EXTENDS Integers, TLC
@@ -123,8 +123,8 @@ def test_new_spec_translates_pluscal_and_makes_an_event_of_each_label() -> None:
 
 
 def test_a_step_is_shown_by_the_parts_that_it_changed() -> None:
-    before = Step("", "", {"same": "1", "f": "(a :> [n |-> 1, m |-> 2] @@ b :> <<>>)", "net": "{1, 2}"})
-    after = Step("", "", {"same": "1", "f": "(b :> <<7>> @@ a :> [m |-> 2, n |-> 3])", "net": "{2, 3}"})
+    before = CounterexampleStep("", "", {"same": "1", "f": "(a :> [n |-> 1, m |-> 2] @@ b :> <<>>)", "net": "{1, 2}"})
+    after = CounterexampleStep("", "", {"same": "1", "f": "(b :> <<7>> @@ a :> [m |-> 2, n |-> 3])", "net": "{2, 3}"})
     assert list(changes(before, after)) == [
         Change("f[a].n", "1", "3"),
         Change("f[b]", "<<>>", "<<7>>"),

@@ -20,7 +20,7 @@ from impl.base.environment import Clock
 from impl.base.errors import NotReady, OutcomeUnknown
 from impl.base.metrics import Distribution
 from impl.components.logtier import heads
-from impl.components.logtier.claim import Claim
+from impl.components.logtier.claim import OriginClaim
 from impl.components.logtier.cold.reader import ColdTier
 from impl.components.logtier.errors import LogGap, LogUnavailable
 from impl.components.logtier.hot.engine import HotEngine, HotState, LogRow, erase
@@ -162,7 +162,7 @@ class Applier:
         clock: Clock,
         meter: LogMeter,
         trace: SharedTrace,
-        claim: Claim | None,
+        claim: OriginClaim | None,
     ) -> None:
         self.marks = LogWatermarks()
         self.caught_up = 0

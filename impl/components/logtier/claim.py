@@ -18,7 +18,7 @@ KEY: Final = "first-log"
 CLAIM_BYTES_MAX: Final = 4096
 
 
-class Claim:
+class OriginClaim:
     """The write-once object at the origin that records which log the origin belongs to.
 
     `identity` returns the id of this node's log. `prefix` is the key prefix of the log tier's objects at the origin.

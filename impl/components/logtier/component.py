@@ -53,7 +53,7 @@ class LogTierComponent(Component):
         from impl.components.logtier.service import LogService
 
         assert default is not None, "a log needs a default origin"
-        unguarded = default.fence.origin_bucket  # `Claim` does not wait for the fence
+        unguarded = default.fence.origin_bucket  # `OriginClaim` does not wait for the fence
         around = await self._open_tier(_on_first_disk(context), node_id, context.locks, unguarded, default.prefix)
         around = replace(around, origin_bucket=default.origin_bucket)
         return LogService(

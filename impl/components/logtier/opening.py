@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from impl.base.environment import Clock, RealClock, RealRandom
 from impl.base.errors import ConfigError
-from impl.components.logtier.claim import Claim
+from impl.components.logtier.claim import OriginClaim
 from impl.components.logtier.hot.files import RealFiles
 from impl.components.logtier.log.file import FileLog
 from impl.components.logtier.log.interface import OrderedLog
@@ -64,5 +64,5 @@ async def open_tier(
     ordered = open_log(settings, locks, clock)
     prefix, claim = key_prefix + own.prefix, None
     if own.backend == "etcd":
-        claim = Claim(cast("EtcdLog", ordered).identity, origin_bucket, prefix)
+        claim = OriginClaim(cast("EtcdLog", ordered).identity, origin_bucket, prefix)
     return LogEnvironment(ordered, origin_bucket, prefix, files, clock, random, trace, claim=claim)

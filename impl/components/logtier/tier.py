@@ -16,7 +16,7 @@ from impl.base.errors import InvalidArgument, NotReady, Overloaded
 from impl.components.logtier import heads
 from impl.components.logtier.appender import Appender
 from impl.components.logtier.applier import Applier, HotTier, LogEntry, LogMeter
-from impl.components.logtier.claim import Claim
+from impl.components.logtier.claim import OriginClaim
 from impl.components.logtier.cold.compaction import newest
 from impl.components.logtier.cold.reader import CACHE_BYTES, ColdTier
 from impl.components.logtier.cold.runs import size_of
@@ -68,7 +68,7 @@ class LogEnvironment:
     random: Random
     trace: SharedTrace = field(default_factory=SharedTrace)
     sizes: LogSizes = LogSizes()
-    claim: Claim | None = None
+    claim: OriginClaim | None = None
     """The check that the origin belongs to this log, or None. It is needed if nodes do not compare log addresses."""
 
 

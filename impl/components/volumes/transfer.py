@@ -115,7 +115,7 @@ def _convert(source: Path, kind: Format, directory: Path, wanted: Format) -> Pat
     return target
 
 
-class Manifest(msgspec.Struct, frozen=True):
+class BackupManifest(msgspec.Struct, frozen=True):
     """The description of one snapshot's backup. `deltas` lists the SHA-256 of each stored delta, in order.
 
     The deltas apply to the backup named `since`, or to an empty volume if that is None.
@@ -161,7 +161,7 @@ class Backups:
             digests.append(hashlib.sha256(body).hexdigest())
             self._s3.put_object(**self._place(snapshot["name"], digests[-1]), Body=body)
             stored_bytes += len(body)
-        manifest = Manifest(snapshot["created_ms"], snapshot["size_bytes"], since and since["name"], digests)
+        manifest = BackupManifest(snapshot["created_ms"], snapshot["size_bytes"], since and since["name"], digests)
         # never replaced, as later backups may build on it
         self._s3.put_object(**self._place(snapshot["name"]), Body=msgspec.json.encode(manifest), IfNoneMatch="*")
         return stored_bytes
@@ -184,7 +184,7 @@ class Backups:
                 except self._s3.exceptions.ClientError as error:
                     raise CommandError(f"the backup {name} needs {place['Key']}: {error}; omit --since") from None
 
-    def _chain(self, name: str) -> dict[str, Manifest]:
+    def _chain(self, name: str) -> dict[str, BackupManifest]:
         """Return the manifests of a backup and of the backups on which it builds, by name, newest first."""
         chain = {name: (manifest := self._manifest(name))}
         while (since := manifest.since) is not None:
@@ -193,9 +193,9 @@ class Backups:
             chain[since] = manifest = self._manifest(since)
         return chain
 
-    def _manifest(self, name: str) -> Manifest:
+    def _manifest(self, name: str) -> BackupManifest:
         try:
-            return msgspec.json.decode(self._get(self._place(name)), type=Manifest)
+            return msgspec.json.decode(self._get(self._place(name)), type=BackupManifest)
         except msgspec.DecodeError as error:
             raise CommandError(f"the manifest of the backup {name} is damaged: {error}") from None
 

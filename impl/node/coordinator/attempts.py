@@ -18,7 +18,7 @@ from impl.base import metrics
 from impl.base.errors import Overloaded
 from impl.cluster.peers import Peers
 from impl.config.limits import AdvancedSettings
-from impl.protocol.proposer import Lease
+from impl.protocol.proposer import BallotLease
 
 
 class AttemptQueues:
@@ -89,17 +89,17 @@ class Leases:
 
     def __init__(self, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
-        self._leases: OrderedDict[str, Lease] = OrderedDict()
+        self._leases: OrderedDict[str, BallotLease] = OrderedDict()
         self._size_bytes = 0
 
-    def take(self, path: str) -> Lease | None:
+    def take(self, path: str) -> BallotLease | None:
         """Remove and return the lease of a path, or return None if there is none."""
         lease = self._leases.pop(path, None)
         if lease is not None:
             self._size_bytes -= _size_bytes(lease)
         return lease
 
-    def keep(self, path: str, lease: Lease | None) -> None:
+    def keep(self, path: str, lease: BallotLease | None) -> None:
         """Store a lease in place of the path's earlier one. Do nothing if `lease` is None."""
         if lease is None:
             return
@@ -111,7 +111,7 @@ class Leases:
             self._size_bytes -= _size_bytes(dropped)
 
 
-def _size_bytes(lease: Lease) -> int:
+def _size_bytes(lease: BallotLease) -> int:
     head = next(iter(lease.states.values())).head
     return len(head.body) if head is not None and head.body is not None else 0
 

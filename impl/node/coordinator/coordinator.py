@@ -39,8 +39,8 @@ from impl.protocol.events import Outcome
 from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, Reply, Request, State
 from impl.protocol.operations import READ, Change, Release, Write
 from impl.protocol.proposer import (
+    BallotLease,
     JointTally,
-    Lease,
     Proposal,
     Tally,
     highest_accepted,
@@ -348,7 +348,7 @@ class Coordinator:
                 raise
         return await self._registers.read_or_bypass(operation.path)
 
-    async def _may_use(self, operation: _Operation, lease: Lease, own: Register) -> bool:
+    async def _may_use(self, operation: _Operation, lease: BallotLease, own: Register) -> bool:
         """Return whether the promises of a lease may still be valid, so that the prepare can be skipped.
 
         If this node is not a replica, it asks the replicas that made the promises. That takes a round trip, as a

@@ -15,7 +15,7 @@ from impl.node.context import NodeContext
 from impl.node.membership.calls import MoveProgress, outcomes
 from impl.node.membership.register import MembershipRegister
 from impl.node.membership.transfer import SlotTransfer
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import AcceptorStep
 from impl.protocol.membership import on_drop
 
 PAUSE_S: Final = 0.01
@@ -89,8 +89,8 @@ class Mover:
         decide = partial(self._decide, path, epoch)
         await self._store.registers.apply(path, self._topology.locate(path)[0], decide, lambda _: decide(UNPROMISED))
 
-    def _decide(self, path: str, epoch: int, register: Register) -> Step:
-        return on_drop(register, path) if self._topology.epoch == epoch else Step(register, False, None)
+    def _decide(self, path: str, epoch: int, register: Register) -> AcceptorStep:
+        return on_drop(register, path) if self._topology.epoch == epoch else AcceptorStep(register, False, None)
 
     async def drop_lost(self, path: str) -> None:
         """Drop a corrupt row of a slot that this node does not hold. Raises AmberioError."""

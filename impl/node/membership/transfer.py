@@ -40,7 +40,7 @@ from impl.node.membership.throttle import Throttle
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.protocol import events
-from impl.protocol.acceptor import Step, raised_floor
+from impl.protocol.acceptor import AcceptorStep, raised_floor
 from impl.protocol.membership import AgreedCopy, agreed_on, on_copy, receivers
 from impl.protocol.messages import GRANT_MS, State
 
@@ -92,11 +92,11 @@ class Copier:
         return {path: register.head for path, register in stored.items() if register is not None}
 
     async def _store_row(self, path: str, slot: int, agreed: AgreedCopy, reply_epoch: int) -> Register | None:
-        def decide(register: Register) -> Step:
+        def decide(register: Register) -> AcceptorStep:
             if reply_epoch != self._fence.epoch:  # a later epoch, or a node has lost its disk
-                return Step(register, False, None)
+                return AcceptorStep(register, False, None)
             if slot in self._store.disks.behind:  # this node's disk was replaced after the move had listed the paths
-                return Step(register, False, None)
+                return AcceptorStep(register, False, None)
             return on_copy(register, dict(self._store.registers.floors((slot,))).get(slot, UNPROMISED), path, agreed)
 
         async with self._pinning.held(path, agreed.head):

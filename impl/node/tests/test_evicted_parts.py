@@ -154,7 +154,7 @@ class World:
                 assert is_safe, f"{digest} of version {version.id} is on {copies} disks, and not in the origin"
 
 
-class Step(NamedTuple):
+class PlannedWrite(NamedTuple):
     """A write in a generated scenario, with replicas given by index.
 
     The replicas in `evicting` evict first, and the replica `down` misses the write. Unless `learning` is None, the
@@ -172,7 +172,7 @@ SOME: Final = st.sampled_from([ALL, (), (0, 1), (1, 2), (0, 2)])
 PUTS: Final = st.builds(Put, parts=st.sampled_from(BODIES), versioned=st.booleans())
 MARKS: Final = st.builds(Mark, versioned=st.booleans())
 OTHERS: Final = st.builds(Amend, version=st.integers(0, 3)) | st.builds(Delete, version=st.integers(0, 3))
-STEPS: Final = st.builds(Step, PUTS | MARKS | OTHERS, SOME, st.none() | SOME, st.none() | st.sampled_from(ALL))
+STEPS: Final = st.builds(PlannedWrite, PUTS | MARKS | OTHERS, SOME, st.none() | SOME, st.none() | st.sampled_from(ALL))
 
 SHORT, LONG, TURNED = (Put(parts=body) for body in BODIES)
 SAME_AGAIN: Final = Put(parts=SHORT.parts, versioned=True)
@@ -180,11 +180,17 @@ SAME_AGAIN: Final = Put(parts=SHORT.parts, versioned=True)
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(STEPS, min_size=2, max_size=8))
-@example([Step(SHORT, learning=ALL), Step(Mark(versioned=True), ALL)])
-@example([Step(SHORT, learning=ALL), Step(SAME_AGAIN, ALL, ALL), Step(Mark(versioned=True), ALL, ALL)])
-@example([Step(LONG, learning=ALL), Step(TURNED, ALL)])
-@example([Step(TURNED), Step(SHORT, learning=ALL, down=0), Step(TURNED, ALL, down=1)])
-def test_no_version_is_lost_despite_evictions_and_replicas_that_miss_writes(steps: list[Step]) -> None:
+@example([PlannedWrite(SHORT, learning=ALL), PlannedWrite(Mark(versioned=True), ALL)])
+@example(
+    [
+        PlannedWrite(SHORT, learning=ALL),
+        PlannedWrite(SAME_AGAIN, ALL, ALL),
+        PlannedWrite(Mark(versioned=True), ALL, ALL),
+    ]
+)
+@example([PlannedWrite(LONG, learning=ALL), PlannedWrite(TURNED, ALL)])
+@example([PlannedWrite(TURNED), PlannedWrite(SHORT, learning=ALL, down=0), PlannedWrite(TURNED, ALL, down=1)])
+def test_no_version_is_lost_despite_evictions_and_replicas_that_miss_writes(steps: list[PlannedWrite]) -> None:
     async def run() -> None:
         world = World()
         for step in steps:

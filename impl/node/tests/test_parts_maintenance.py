@@ -28,7 +28,7 @@ from impl.origin.bucket.interface import OriginEntry
 from impl.origin.bucket.tests.rig import Clock
 from impl.origin.exclusive.eviction.confirmation import NOT_HELD, Confirmed
 from impl.origin.exclusive.eviction.parts import BACKOFF_S_MAX, PartEvictor
-from impl.protocol.acceptor import Step, on_accept
+from impl.protocol.acceptor import AcceptorStep, on_accept
 from impl.protocol.messages import Accept
 from impl.protocol.tiering import may_evict
 from impl.storage.layout import MultiDiskLayout
@@ -382,5 +382,5 @@ def test_a_node_that_starts_outside_the_cluster_counts_its_old_parts_once_it_is_
     asyncio.run(scenario())
 
 
-def _archived(register: Register) -> Step:
-    return Step(msgspec.structs.replace(register, archived=register.generation, is_finalized=True), True, None)
+def _archived(register: Register) -> AcceptorStep:
+    return AcceptorStep(msgspec.structs.replace(register, archived=register.generation, is_finalized=True), True, None)

@@ -16,7 +16,7 @@ from impl.protocol.acceptor import on_accept, on_claim, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, Reply, Request, State
 from impl.protocol.proposer import (
-    Lease,
+    BallotLease,
     Proposal,
     ReadTally,
     Tally,
@@ -63,7 +63,7 @@ class Coordinating(msgspec.Struct, eq=False):
     operation: Operation | None = None
     asking: Asking | None = None
     reading: Asking | None = None
-    lease: Lease | None = None
+    lease: BallotLease | None = None
 
 
 class Cluster:

@@ -9,7 +9,16 @@ from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
-from impl.protocol.acceptor import Step, is_unpromised, known, on_accept, on_adopt, on_claim, on_prepare, on_read
+from impl.protocol.acceptor import (
+    AcceptorStep,
+    is_unpromised,
+    known,
+    on_accept,
+    on_adopt,
+    on_claim,
+    on_prepare,
+    on_read,
+)
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, Read, State
 from impl.protocol.operations import Put
@@ -163,7 +172,7 @@ class AcceptorMachine(RuleBasedStateMachine):
             return True
         return False
 
-    def decide(self, message: Message) -> Step:
+    def decide(self, message: Message) -> AcceptorStep:
         if isinstance(message, Prepare):
             return on_prepare(self.register, message)
         return on_accept(self.register, message)
@@ -187,7 +196,7 @@ class AcceptorMachine(RuleBasedStateMachine):
         self.keep(step)
         return message
 
-    def check_event(self, step: Step, message: Message, found: Register, took: str = "Accept") -> None:
+    def check_event(self, step: AcceptorStep, message: Message, found: Register, took: str = "Accept") -> None:
         event = step.event
         assert event is not None and event.cause == ("c",)
         was = {name: getattr(event, name) for name in ("was_promised", "was_accepted", "was_generation", "ballot")}
@@ -200,7 +209,7 @@ class AcceptorMachine(RuleBasedStateMachine):
         kind = "Refuse" if not step.taken else "Promise" if isinstance(message, Prepare) else took
         assert type(event).__name__ == kind
 
-    def keep(self, step: Step) -> None:
+    def keep(self, step: AcceptorStep) -> None:
         """Make the step durable, and only then answer."""
         self.register = step.register
         self.disk = msgspec.msgpack.encode(step.register)

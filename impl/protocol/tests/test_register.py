@@ -15,7 +15,7 @@ from impl.protocol.acceptor import on_accept, on_claim, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State
 from impl.protocol.operations import READ, Condition, Delete, Put
-from impl.protocol.proposer import Lease, Proposal, Tally, lease_after, may_claim, propose
+from impl.protocol.proposer import BallotLease, Proposal, Tally, lease_after, may_claim, propose
 
 NODES = ("n1", "n2", "n3")
 GROUP = ReplicaSet(NODES, 2)
@@ -35,7 +35,7 @@ class Coordinating:
         self.prepare: Tally | None = None
         self.accept: Tally | None = None
         self.proposal: Proposal | None = None
-        self.lease: Lease | None = None
+        self.lease: BallotLease | None = None
 
 
 class Cluster:

@@ -24,7 +24,7 @@ from impl.base.model import BUCKETS_START, SYSTEM_START
 from impl.node.interface import ObjectNode
 from impl.origin.definition import Origin, origin_of
 from impl.origin.exclusive.resolver import Resolver
-from impl.origin.exclusive.transfer.transferrer import STALE_OBJECTS, STALE_RECORDS, Step, Transferrer
+from impl.origin.exclusive.transfer.transferrer import STALE_OBJECTS, STALE_RECORDS, Transferrer, TransferStep
 from impl.origin.interface import RoutedNode
 from impl.protocol.operations import NO_CONDITION
 from impl.services.buckets.origins import Attachments
@@ -197,7 +197,7 @@ class Transfers(Job):
         is_done = step.next_after is None and not failed
         return TransferProgress(progress.goal, step.next_after, objects, size_bytes, failed, is_done=is_done)
 
-    async def _step(self, name: str, progress: TransferProgress) -> Step:
+    async def _step(self, name: str, progress: TransferProgress) -> TransferStep:
         """Run the next step of a transfer: first over the objects, then over stale copies in the default origin.
 
         Stale copies are removed only after "fetch" and "leave". After "abandon", they may be the last copies.

@@ -26,7 +26,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**60)] = 0
 
 
-class Step(msgspec.Struct):
+class WarmingStep(msgspec.Struct):
     """The result of one step of cache warming.
 
     `objects` counts the objects that the step completed, and `size_bytes` the bytes that it covered. `skipped` maps
@@ -39,7 +39,7 @@ class Step(msgspec.Struct):
     next: Position | None = None
 
 
-async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
+async def warm(bucket: SharedBucket, prefix: str, position: Position) -> WarmingStep:
     """Fetch the next batch of a shared bucket's objects under `prefix` into the cache, together with their listing.
 
     Start with `Position()`, and call again with the result's `next` until that is None. An object that is deleted or
@@ -55,7 +55,7 @@ async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
     return step
 
 
-async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: str, position: Position) -> Step:
+async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: str, position: Position) -> WarmingStep:
     """Warm the cache with the next batch of an exclusive bucket's objects, by reading them as a client would.
 
     Start with `Position()`, and call again with the result's `next` until that is None. An unreadable object is
@@ -104,8 +104,8 @@ async def _read(node: ObjectNode, path: str, span: range, *, is_last: bool) -> N
 
 def _planned(
     origin: Origin, block_bytes: int, sizes: dict[str, int], is_truncated: bool, position: Position
-) -> tuple[Step, dict[str, range]]:
-    """Plan a warming step: return an empty `Step` with its next position, and the byte range to fetch of each key."""
+) -> tuple[WarmingStep, dict[str, range]]:
+    """Return an empty `WarmingStep` with its next position, and the byte range to fetch of each key."""
     spans, (after, offset) = {}, (position.after, position.offset)
     left_bytes = STEP_BLOCKS * block_bytes
     left_bytes = min(left_bytes, STEP_S * origin.download_bytes_per_s or left_bytes)
@@ -116,10 +116,10 @@ def _planned(
             offset, is_truncated = span.stop, True
             break
         after, offset = key, 0
-    return Step(next=Position(after, offset) if is_truncated else None), spans
+    return WarmingStep(next=Position(after, offset) if is_truncated else None), spans
 
 
-async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int, step: Step) -> None:
+async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int, step: WarmingStep) -> None:
     try:
         found = await bucket.lookup(key, Wanted(span.start, span.stop) if span else None, bucket.origin.ttl_s)
         await bucket.prefetch(key, found, span.start, min(span.stop, found.description.size_bytes))

@@ -33,7 +33,7 @@ from impl.services.objects.uploads import UploadRegisters, start_of
 from impl.services.objects.versions import delete_current, metadata_bytes
 from impl.services.registers import is_ours, walk
 from impl.services.rules.bucket import START, Bucket
-from impl.services.rules.lifecycle import STORAGE_CLASS, Place, Schedule, Step
+from impl.services.rules.lifecycle import STORAGE_CLASS, DueAction, Place, Schedule
 from impl.services.rules.replication import STATUS
 
 WORK_MAX: Final = 2000
@@ -105,7 +105,9 @@ class Lifecycle(Job):
             f"{bucket.name}/{prefix}", self._node.advanced.job_page_rows, after, False, with_older=True
         )
 
-    async def due(self, bucket: Bucket, path: str, head: Head, now_ms: int) -> AsyncGenerator[tuple[Step, str], None]:
+    async def due(
+        self, bucket: Bucket, path: str, head: Head, now_ms: int
+    ) -> AsyncGenerator[tuple[DueAction, str], None]:
         """Yield (step, obstacle) for each lifecycle step that is due for a path, newest version first.
 
         The obstacle is "" if the step may be executed. Otherwise it is "object lock", "not replicated" or "no origin".
@@ -121,7 +123,7 @@ class Lifecycle(Job):
                     yield step, self._obstacle(bucket, step, version.attributes, now_ms)
                 newer, superseded_ms = newer + 1, version.updated_at_ms
 
-    async def overdue_uploads(self, bucket: Bucket, now_ms: int) -> AsyncIterator[tuple[str, str, Step]]:
+    async def overdue_uploads(self, bucket: Bucket, now_ms: int) -> AsyncIterator[tuple[str, str, DueAction]]:
         """Yield (path of the upload's register, object key, step) for each upload that is due to be aborted."""
         async for path, upload in walk(self._node, start_of(bucket)):
             key = bytes.fromhex(path.split("/")[-2]).decode()
@@ -195,7 +197,7 @@ class Lifecycle(Job):
 
         The result is False if no step was due, or if the path or the rules changed in the meantime.
         """
-        steps = deque[Step](maxlen=self._node.advanced.list_page_paths)
+        steps = deque[DueAction](maxlen=self._node.advanced.list_page_paths)
         async for step, obstacle in self.due(planned, path, checked, self.now_ms):
             if not obstacle:
                 steps.append(step)
@@ -229,7 +231,7 @@ class Lifecycle(Job):
                     return True
         return False
 
-    def _obstacle(self, bucket: Bucket, step: Step, attributes: Attributes, now_ms: int) -> str:
+    def _obstacle(self, bucket: Bucket, step: DueAction, attributes: Attributes, now_ms: int) -> str:
         if step.action == "delete_noncurrent" and not may_remove(lock_of(attributes), Clearance(now_ms)):
             return "object lock"
         if bucket.documents.replication and attribute(attributes, STATUS) in ("PENDING", "FAILED"):
@@ -249,7 +251,7 @@ class Lifecycle(Job):
             self._work = 0
             await asyncio.sleep(0)
 
-    async def _take(self, step: Step, bucket: Bucket, path: str, head: Head) -> Written:
+    async def _take(self, step: DueAction, bucket: Bucket, path: str, head: Head) -> Written:
         node = self._buckets.writers.into(bucket, LIFECYCLE)
         unchanged = Condition("generation_is", generation=head.generation)
         if step.action == "expire":

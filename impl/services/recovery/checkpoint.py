@@ -13,21 +13,28 @@ from impl.keys.master import MasterKeys
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.definition import ATTRIBUTE, Origin
 from impl.services.recovery import layout
-from impl.services.recovery.layout import CONFIGURATION, MANIFEST, VOLUMES, Configuration, Manifest, SavedRegister
+from impl.services.recovery.layout import (
+    CONFIGURATION,
+    MANIFEST,
+    VOLUMES,
+    CheckpointManifest,
+    Configuration,
+    SavedRegister,
+)
 from impl.services.recovery.store import SectionReader, SiteStore
 
 ATTEMPTS_MAX: Final = 8
 
 
 @dataclass(frozen=True)
-class Checkpoint:
+class ClusterCheckpoint:
     """The saved state of a cluster, as it was read from an origin and verified.
 
     `stored` is the sealed manifest exactly as the origin stores it. `registers` and `bodies` are keyed by path, and
     omit the data objects of volumes. `sections` has a loaded reader for each section, by name.
     """
 
-    manifest: Manifest
+    manifest: CheckpointManifest
     stored: bytes
     configuration: Configuration
     registers: dict[str, SavedRegister]
@@ -52,7 +59,7 @@ class Checkpoint:
 
 async def read_checkpoint(
     origin_bucket: OriginBucket, prefix: str, keys: MasterKeys, stored: bytes | None = None
-) -> Checkpoint:
+) -> ClusterCheckpoint:
     """Read, decrypt and verify the checkpoint under a prefix of an origin.
 
     The data objects of volumes are not downloaded. Only their presence and size are checked.
@@ -78,7 +85,7 @@ async def read_checkpoint(
     return await _read(store, stored, keys)
 
 
-def manifest_in(stored: bytes, keys: MasterKeys) -> Manifest:
+def manifest_in(stored: bytes, keys: MasterKeys) -> CheckpointManifest:
     """Decrypt and return a checkpoint's manifest, given the bytes that the origin stores.
 
     Raises:
@@ -112,7 +119,7 @@ async def _stored_manifest(store: SiteStore) -> bytes:
     return stored
 
 
-async def _read(store: SiteStore, stored: bytes, keys: MasterKeys) -> Checkpoint:
+async def _read(store: SiteStore, stored: bytes, keys: MasterKeys) -> ClusterCheckpoint:
     manifest = manifest_in(stored, keys)
     sections = {name: await SectionReader(store, manifest, name).load({}) for name in manifest.sections}
     for bucket, origin in _origins(sections[layout.SETTINGS].registers).items():
@@ -129,7 +136,7 @@ async def _read(store: SiteStore, stored: bytes, keys: MasterKeys) -> Checkpoint
     _require_keys(msgspec.json.decode(bodies[CANARY], type=Canary), keys)
     del registers[CONFIGURATION]
     configuration = msgspec.json.decode(bodies.pop(CONFIGURATION), type=Configuration)
-    return Checkpoint(manifest, stored, configuration, registers, bodies, sections)
+    return ClusterCheckpoint(manifest, stored, configuration, registers, bodies, sections)
 
 
 def _origins(registers: dict[str, SavedRegister]) -> dict[str, Origin]:

@@ -105,7 +105,7 @@ class Home(msgspec.Struct, frozen=True):
     bucket: str
 
 
-class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+class CheckpointManifest(msgspec.Struct, frozen=True, kw_only=True):
     """The root of a checkpoint, which lists its sections by name and identifies the site that wrote it.
 
     `site` and `epoch` are the lineage and epoch of a `SiteIdentity`. `sequence` increases with each new manifest. The
@@ -151,7 +151,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     moved_to: str = ""
 
 
-def seal_manifest(manifest: Manifest, key: MasterKey) -> bytes:
+def seal_manifest(manifest: CheckpointManifest, key: MasterKey) -> bytes:
     """Compress and encrypt a manifest, and return the bytes to store under the key `MANIFEST`."""
     sealed = key.seal(
         zlib.compress(msgspec.msgpack.encode(manifest), 1), f"{MANIFEST} {manifest.site} {manifest.epoch}"
@@ -167,7 +167,7 @@ def header_in(stored: bytes) -> Header | None:
         return None
 
 
-def open_manifest(header: Header, keys: MasterKeys) -> Manifest:
+def open_manifest(header: Header, keys: MasterKeys) -> CheckpointManifest:
     """Decrypt and return the manifest in a header.
 
     Raises:
@@ -175,7 +175,7 @@ def open_manifest(header: Header, keys: MasterKeys) -> Manifest:
         BadSeal: The manifest was altered.
     """
     opened = keys.open(header.sealed, f"{MANIFEST} {header.site} {header.epoch}")
-    return msgspec.msgpack.decode(zlib.decompress(opened), type=Manifest)
+    return msgspec.msgpack.decode(zlib.decompress(opened), type=CheckpointManifest)
 
 
 def chunk_key(salt: bytes, content: bytes) -> bytes:
@@ -197,7 +197,7 @@ def open_chunk(chunk: Chunk, stored: bytes) -> bytes:
 
 
 def name_of(chunk: Chunk) -> str:
-    """Return `NUMBER-HASH`, the part of a chunk's object key that follows `Manifest.prefix_of`."""
+    """Return `NUMBER-HASH`, the part of a chunk's object key that follows `CheckpointManifest.prefix_of`."""
     return f"{chunk.number}-{hashlib.sha256(chunk.key).hexdigest()[:32]}"
 
 

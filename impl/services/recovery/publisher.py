@@ -26,7 +26,7 @@ from impl.origin.interface import RoutedNode
 from impl.protocol.site_events import AbandonOrigin, DeleteSeries, Exchange, LeaveOrigin, ListSeries
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in
-from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, Header, Home, Manifest, Section
+from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, CheckpointManifest, Header, Home, Section
 from impl.services.recovery.record import (
     CheckpointRecord,
     Outdated,
@@ -70,7 +70,7 @@ class Cut(Protocol):
 class _Base:
     """The manifest from which the next one is derived, and the etag of the object to replace (None if absent)."""
 
-    manifest: Manifest
+    manifest: CheckpointManifest
     etag: str | None
 
 
@@ -132,7 +132,7 @@ class Publisher:
             ForeignCheckpoint: The origin holds the checkpoint of another site.
             Overloaded: Every attempt conflicted with a save by another node.
         """
-        first: Manifest | None = None
+        first: CheckpointManifest | None = None
         for attempt in range(ATTEMPTS_MAX):
             record, tier = await self.locate()
             if tier is None:
@@ -327,7 +327,7 @@ class Publisher:
             await self._forget(record)
         if manifest is None:
             salt = bytes.fromhex(self._random.token() + self._random.token())
-            manifest = Manifest(site=record.site, epoch=record.epoch, home=_home_at(tier), salt=salt)
+            manifest = CheckpointManifest(site=record.site, epoch=record.epoch, home=_home_at(tier), salt=salt)
         sequence = max(manifest.sequence, record.published.sequence)
         self._known = _Base(replace(manifest, epoch=record.epoch, home=_home_at(tier), sequence=sequence), etag)
         at_origin = Exchange(exchange, tier.prefix + MANIFEST, etag, None) if header or etag is None else None
@@ -335,7 +335,7 @@ class Publisher:
         self._trace.read(self._known.manifest, at_origin, is_rewound=is_rewound)
         return self._known
 
-    async def _opened(self, header: Header, record: CheckpointRecord) -> Manifest | None:
+    async def _opened(self, header: Header, record: CheckpointRecord) -> CheckpointManifest | None:
         if header.epoch < record.epoch:  # a late request of the lost site may have replaced what was restored
             return manifest_in(record.inherited, self._keys.keys) if record.inherited else None
         try:
@@ -357,7 +357,7 @@ class Publisher:
 
         await change_record(self._node, edit)
 
-    async def _reader(self, tier: OriginTier, manifest: Manifest, name: str) -> SectionReader:
+    async def _reader(self, tier: OriginTier, manifest: CheckpointManifest, name: str) -> SectionReader:
         new, old = SectionReader(store_of(tier), manifest, name), self._readers.get(name)
         if old is not None and (old.store, old.prefix, old.section) == (new.store, new.prefix, new.section):
             return old
@@ -365,7 +365,7 @@ class Publisher:
         self._readers[name] = await new.load(written | (old.pages if old else {}))
         return new
 
-    async def _writer(self, tier: OriginTier, manifest: Manifest, name: str) -> SectionWriter:
+    async def _writer(self, tier: OriginTier, manifest: CheckpointManifest, name: str) -> SectionWriter:
         base = SectionReader(store_of(tier), manifest, name)
         try:
             base = base if name in self.damaged else await self._reader(tier, manifest, name)
@@ -387,7 +387,7 @@ class Publisher:
         section = await cut.take(await read_record(self._node), writer)
         self._trace.upload(base.manifest, writer, section)
 
-        def edit(found: Manifest) -> Manifest | None:
+        def edit(found: CheckpointManifest) -> CheckpointManifest | None:
             if (found.salt, found.section(name)) != (writer.base.salt, writer.base.section):
                 return None
             return replace(found, sections=found.sections | {name: section})
@@ -401,8 +401,12 @@ class Publisher:
         return True
 
     async def _replace(
-        self, record: CheckpointRecord, tier: OriginTier, base: _Base, edit: Callable[[Manifest], Manifest | None]
-    ) -> Manifest | None:
+        self,
+        record: CheckpointRecord,
+        tier: OriginTier,
+        base: _Base,
+        edit: Callable[[CheckpointManifest], CheckpointManifest | None],
+    ) -> CheckpointManifest | None:
         async with self._replacing:
             if self._known is not None and self._known.manifest.salt == base.manifest.salt:
                 base = max(base, self._known, key=lambda each: each.manifest.sequence)
@@ -431,7 +435,7 @@ class Publisher:
                 return manifest
         raise Overloaded("other nodes keep replacing the checkpoint; try again")
 
-    async def _note(self, tier: OriginTier, manifest: Manifest) -> None:
+    async def _note(self, tier: OriginTier, manifest: CheckpointManifest) -> None:
         """Update the cluster's record with a manifest that is known to be published (spec: `NoteManifest`)."""
         settings = (await self._reader(tier, manifest, SETTINGS)).registers
         published = Published(

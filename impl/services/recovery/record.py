@@ -26,7 +26,8 @@ class Published(msgspec.Struct, frozen=True):
     """A summary of the latest checkpoint manifest that is known to have reached the origin.
 
     `digests` and `taken_ms` are keyed by section name. `generations` has the saved generation of each bucket's register
-    and of the canary (the record of master keys), by path. `series` is the `Manifest.series`, which only traces need.
+    and of the canary (the record of master keys), by path. `series` is the `CheckpointManifest.series`, which only
+    traces need.
     """
 
     sequence: int = 0
@@ -51,7 +52,7 @@ class Outdated(msgspec.Struct, frozen=True):
 class CheckpointRecord(msgspec.Struct, frozen=True):
     """The cluster's replicated record of where its checkpoint is, what it contains, and when it was verified.
 
-    The record is stored in the register `RECORD`. `site` and `epoch` identify the site, as in a `Manifest`.
+    The record is stored in the register `RECORD`. `site` and `epoch` identify the site, as in a `CheckpointManifest`.
     """
 
     site: str = ""

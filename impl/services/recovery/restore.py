@@ -11,13 +11,13 @@ from impl.origin import definition
 from impl.origin.interface import RoutedNode
 from impl.protocol.operations import Condition
 from impl.services.encryption.rotation import IMPORT_RECORDED
-from impl.services.recovery.checkpoint import Checkpoint
+from impl.services.recovery.checkpoint import ClusterCheckpoint
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES, SavedRegister
 from impl.services.recovery.record import CheckpointRecord, Outdated, add_warehouse, change_record
 
 
-async def restore(node: RoutedNode, checkpoint: Checkpoint, epoch: int) -> None:
+async def restore(node: RoutedNode, checkpoint: ClusterCheckpoint, epoch: int) -> None:
     """Write a checkpoint's registers into a new cluster. The data objects of volumes are left to `Extents`.
 
     Args:

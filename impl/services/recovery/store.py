@@ -14,7 +14,7 @@ from impl.base.concurrency import each
 from impl.base.errors import BadSeal, CheckpointDamaged, NotAtOrigin, OriginCorrupted, OriginRefused
 from impl.origin.bucket.interface import PAGE_MAX, OriginBucket
 from impl.services.recovery import layout
-from impl.services.recovery.layout import MANIFEST, Chunk, Manifest, SavedRegister, Section
+from impl.services.recovery.layout import MANIFEST, CheckpointManifest, Chunk, SavedRegister, Section
 
 MANIFEST_BYTES_MAX: Final = 64 * 1024 * 1024
 CHUNKS_MAX: Final = 2_000_000
@@ -104,7 +104,7 @@ class SectionReader:
     Reads raise `CheckpointDamaged` if a chunk is missing or altered, and `OriginError` if the origin fails.
     """
 
-    def __init__(self, store: SiteStore, manifest: Manifest, name: str) -> None:
+    def __init__(self, store: SiteStore, manifest: CheckpointManifest, name: str) -> None:
         self.store = store
         self.name = name
         self.salt = manifest.salt

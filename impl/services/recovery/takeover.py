@@ -27,7 +27,7 @@ from impl.origin.options import with_url
 from impl.protocol import site_events as events
 from impl.protocol.operations import Condition
 from impl.services.external_log import ExternalLog
-from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
+from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
 from impl.services.recovery.restore import restore
 from impl.services.recovery.store import SiteStore
 from impl.services.registers import whole_body
@@ -203,7 +203,7 @@ class Takeover(JobGroup):
             await fence.hold()
         return fence
 
-    async def _pinned(self, source: SiteStore) -> Checkpoint:
+    async def _pinned(self, source: SiteStore) -> ClusterCheckpoint:
         """Return the checkpoint that all nodes restore, read after the fence was taken (spec: `ReadCheckpoint`)."""
         found = None
         while (head := await self._node.head(PINNED)) is None:

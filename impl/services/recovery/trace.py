@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from impl.protocol import site_events as events
-from impl.services.recovery.layout import SETTINGS, TABLES_START, Chunk, Manifest, Section, name_of
+from impl.services.recovery.layout import SETTINGS, TABLES_START, CheckpointManifest, Chunk, Section, name_of
 from impl.services.recovery.record import CheckpointRecord, Outdated, Published, generations_in
 from impl.services.recovery.store import SectionReader, SectionWriter
 from impl.tracing.tracer import Tracer
@@ -22,7 +22,7 @@ class CheckpointTrace:
         """Return a new id that identifies a request to the origin in the trace, or "" if tracing is off."""
         return self._tracer.new_id()
 
-    def read(self, manifest: Manifest, at_origin: events.Exchange | None, *, is_rewound: bool) -> None:
+    def read(self, manifest: CheckpointManifest, at_origin: events.Exchange | None, *, is_rewound: bool) -> None:
         """Emit `ReadManifest` for the manifest that this node has read, and from which it will derive the next.
 
         Args:
@@ -35,13 +35,13 @@ class CheckpointTrace:
                 events.ReadManifest(*_series(manifest), manifest.sequence, sections, is_rewound, at_origin)
             )
 
-    def take(self, manifest: Manifest, base: SectionReader) -> None:
+    def take(self, manifest: CheckpointManifest, base: SectionReader) -> None:
         """Emit `TakeSection`: the registers are about to be read for the next version of the section `base`."""
         if self._tracer.is_complete:
             chunks = _chunks(base.chunks().values())
             self._tracer.emit(events.TakeSection(*_series(manifest), _version(base.name, base.section), chunks))
 
-    def upload(self, manifest: Manifest, writer: SectionWriter, section: Section) -> None:
+    def upload(self, manifest: CheckpointManifest, writer: SectionWriter, section: Section) -> None:
         """Emit `UploadSection` for a finished section, with the chunks that it needs and those that were uploaded."""
         if self._tracer.is_complete:
             registers = (*section.registers, *(each for page in section.pages for each in writer.pages[page]))
@@ -52,7 +52,7 @@ class CheckpointTrace:
             prefix = writer.base.store.prefix + writer.base.prefix
             self._tracer.emit(events.UploadSection(*_series(manifest), version, named, uploaded, prefix, generations))
 
-    def publish(self, old: Manifest, new: Manifest, at_origin: events.Exchange) -> None:
+    def publish(self, old: CheckpointManifest, new: CheckpointManifest, at_origin: events.Exchange) -> None:
         """Emit `PublishManifest`: the origin has replaced the manifest `old` with `new`."""
         if self._tracer.is_complete:
             changes = tuple(
@@ -62,7 +62,7 @@ class CheckpointTrace:
             )
             self._tracer.emit(events.PublishManifest(*_series(new), new.sequence, changes, at_origin))
 
-    def note(self, manifest: Manifest, generations: dict[str, int]) -> None:
+    def note(self, manifest: CheckpointManifest, generations: dict[str, int]) -> None:
         """Emit `NoteManifest`: the cluster is about to rely on this manifest, whose settings have `generations`."""
         if self._tracer.is_complete:
             settings, listed = _version(SETTINGS, manifest.section(SETTINGS)), tuple(generations.items())
@@ -94,7 +94,7 @@ class CheckpointTrace:
             for series in sorted({key.partition("-")[0] + "-" for key in keys}):
                 self._tracer.emit(kind(*_series_at(series, origin_id)))
 
-    def collect(self, manifest: Manifest, readers: Iterable[SectionReader], garbage: Sequence[str]) -> None:
+    def collect(self, manifest: CheckpointManifest, readers: Iterable[SectionReader], garbage: Sequence[str]) -> None:
         """Emit `CollectChunks` for all keys in `garbage` that are of the manifest's series, one event for each section.
 
         A section without a reader is named by the prefix of its keys, and has the number 0. The keys of other series
@@ -113,7 +113,7 @@ class CheckpointTrace:
                 self._tracer.emit(events.CollectChunks(*_series(manifest), version, named, _numbered(names)))
 
 
-def _series(manifest: Manifest) -> tuple[str, str]:
+def _series(manifest: CheckpointManifest) -> tuple[str, str]:
     return _series_at(manifest.series, manifest.home.origin_id)
 
 

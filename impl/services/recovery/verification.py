@@ -19,7 +19,7 @@ from impl.origin.bucket.fence import read_fence
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.definition import SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
 from impl.services.encryption.rotation import sealed_in
-from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
+from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
 from impl.services.recovery.layout import MANIFEST, TABLES_START, VOLUMES, header_in
 from impl.services.recovery.store import SiteStore
 from impl.services.recovery.version_check import check_records
@@ -113,7 +113,7 @@ async def verify(
     return found
 
 
-def _check_registers(found: RecoveryCheck, checkpoint: Checkpoint, keys: MasterKeys) -> None:
+def _check_registers(found: RecoveryCheck, checkpoint: ClusterCheckpoint, keys: MasterKeys) -> None:
     found.written_ms, found.complete_until_ms = checkpoint.manifest.written_ms, checkpoint.manifest.complete_until_ms
     found.incomplete_buckets = checkpoint.incomplete_buckets()
     found.volumes = len(msgspec.json.decode(checkpoint.bodies.get(VOLUME_CATALOG, b"[]")))
@@ -129,7 +129,7 @@ def _check_registers(found: RecoveryCheck, checkpoint: Checkpoint, keys: MasterK
 
 async def _check_origins(
     found: RecoveryCheck,
-    checkpoint: Checkpoint,
+    checkpoint: ClusterCheckpoint,
     home: SiteStore,
     keys: MasterKeys,
     open_origin: OpenOrigin,
@@ -166,7 +166,7 @@ async def _check_origins(
             await versions(home, records.DEFAULT_ATTACHMENT if versioned - origins.keys() else "")
 
 
-async def _require_no_successor(checkpoint: Checkpoint, store: SiteStore) -> None:
+async def _require_no_successor(checkpoint: ClusterCheckpoint, store: SiteStore) -> None:
     """Raise `Unrecoverable` if one of a checkpoint's origins shows that a later site has saved its own state."""
     header, manifest = header_in((await store.manifest())[0]), checkpoint.manifest
     if header is not None and header.site == manifest.site and header.epoch > manifest.epoch:
@@ -176,7 +176,7 @@ async def _require_no_successor(checkpoint: Checkpoint, store: SiteStore) -> Non
         )
 
 
-def _key_of(origin: Origin, checkpoint: Checkpoint, keys: MasterKeys) -> AccessKey | None:
+def _key_of(origin: Origin, checkpoint: ClusterCheckpoint, keys: MasterKeys) -> AccessKey | None:
     if not isinstance(origin.credentials, StoredKey):
         return None
     if (saved := checkpoint.registers.get(origin.credentials.path)) is None:
@@ -184,7 +184,7 @@ def _key_of(origin: Origin, checkpoint: Checkpoint, keys: MasterKeys) -> AccessK
     return msgspec.json.decode(keys.open(attribute(saved.attributes, SEALED_KEY), saved.path), type=AccessKey)
 
 
-async def _check_tables(found: RecoveryCheck, checkpoint: Checkpoint, bucket: str, store: SiteStore) -> None:
+async def _check_tables(found: RecoveryCheck, checkpoint: ClusterCheckpoint, bucket: str, store: SiteStore) -> None:
     async def check(location: str) -> None:
         with found.checking(f"the table with the metadata {location}"):
             await store.origin_bucket.head(store.prefix + location.removeprefix(f"s3://{bucket}/"))
@@ -195,7 +195,7 @@ async def _check_tables(found: RecoveryCheck, checkpoint: Checkpoint, bucket: st
         )
 
 
-async def _check_volumes(checkpoint: Checkpoint, sampler: Random | None) -> None:
+async def _check_volumes(checkpoint: ClusterCheckpoint, sampler: Random | None) -> None:
     if (reader := checkpoint.sections.get(VOLUMES)) is None:
         return
     chunks = list(reader.chunks().values())

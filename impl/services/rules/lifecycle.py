@@ -88,7 +88,7 @@ class LifecycleConfiguration(Element, frozen=True):
     rule: tuple[LifecycleRule, ...] = ()
 
 
-class Step(NamedTuple):
+class DueAction(NamedTuple):
     """A lifecycle action on one version or upload, and the time at which it is due. Steps sort by that time.
 
     `rule` is the id of the rule, and `why` is an explanation for people. `storage_class` is set only for a transition.
@@ -123,7 +123,7 @@ class Schedule(NamedTuple):
     rules: tuple[LifecycleRule, ...]
     day_ms: int = DAY_MS
 
-    def due(self, key: str, version: Version, place: Place, now_ms: int) -> Step | None:
+    def due(self, key: str, version: Version, place: Place, now_ms: int) -> DueAction | None:
         """Return the lifecycle step that is due for a version at `now_ms`, or None if there is none.
 
         A deletion takes precedence over a transition. The step remains valid after the steps of older versions have
@@ -141,7 +141,7 @@ class Schedule(NamedTuple):
             step = max(due, key=lambda each: _depth(each.storage_class), default=None)
         return step._replace(version=version.id) if step is not None and step.due_ms <= now_ms else None
 
-    def expiration(self, subject: Subject, written_ms: int) -> Step | None:
+    def expiration(self, subject: Subject, written_ms: int) -> DueAction | None:
         """Return the earliest expiration, past or future, of a current version, or None if no rule expires it."""
         steps = [
             self._timed("expire", rule, rule.expiration, written_ms)
@@ -150,7 +150,7 @@ class Schedule(NamedTuple):
         ]
         return min(steps, default=None)
 
-    def abort(self, key: str, begun_ms: int) -> Step | None:
+    def abort(self, key: str, begun_ms: int) -> DueAction | None:
         """Return the earliest step, past or future, that aborts an upload, or None if no rule aborts it."""
         steps = [
             self._timed("abort_upload", rule, Timed(days=abort.days_after_initiation), begun_ms)
@@ -159,7 +159,7 @@ class Schedule(NamedTuple):
         ]
         return min(steps, default=None)
 
-    def _transitions(self, subject: Subject, version: Version, place: Place) -> Iterator[Step]:
+    def _transitions(self, subject: Subject, version: Version, place: Place) -> Iterator[DueAction]:
         depth = _depth(attribute(version.attributes, STORAGE_CLASS))
         for rule in self._selecting(subject):
             if not rule.conditions.sizes and version.size_bytes < TRANSITION_BYTES_MIN:
@@ -172,32 +172,36 @@ class Schedule(NamedTuple):
                 if step is not None and _depth(wanted.storage_class) > depth:
                     yield step._replace(storage_class=wanted.storage_class)
 
-    def _of_noncurrent(self, subject: Subject, place: Place) -> Iterator[Step]:
+    def _of_noncurrent(self, subject: Subject, place: Place) -> Iterator[DueAction]:
         for rule in self._selecting(subject):
             wanted = rule.noncurrent_version_expiration
             if wanted is not None and (step := self._superseded("delete_noncurrent", rule, wanted, place)):
                 yield step
 
-    def _superseded(self, action: Action, rule: LifecycleRule, when: Noncurrent, place: Place) -> Step | None:
+    def _superseded(self, action: Action, rule: LifecycleRule, when: Noncurrent, place: Place) -> DueAction | None:
         if (newer_noncurrent := place.newer - 1) < (when.newer_noncurrent_versions or 0):
             return None
         why = f"noncurrent for over {when.noncurrent_days} d, with {newer_noncurrent} newer noncurrent"
-        return Step(end_of_days(place.superseded_ms, when.noncurrent_days, self.day_ms), action, rule.id, why)
+        return DueAction(end_of_days(place.superseded_ms, when.noncurrent_days, self.day_ms), action, rule.id, why)
 
-    def _of_lone_marker(self, subject: Subject, marker: Version) -> Iterator[Step]:
+    def _of_lone_marker(self, subject: Subject, marker: Version) -> Iterator[DueAction]:
         for rule in self._selecting(subject):
             if rule.expiration and rule.expiration.expired_object_delete_marker:
-                yield Step(marker.updated_at_ms, "delete_marker", rule.id, "no version is left below the marker")
+                yield DueAction(marker.updated_at_ms, "delete_marker", rule.id, "no version is left below the marker")
             elif rule.expiration and rule.expiration.days:
                 yield self._timed("delete_marker", rule, rule.expiration, marker.updated_at_ms)
 
     def _selecting(self, subject: Subject) -> Iterator[LifecycleRule]:
         return (rule for rule in self.rules if rule.selects(subject))
 
-    def _timed(self, action: Action, rule: LifecycleRule, when: Timed, written_ms: int) -> Step:
+    def _timed(self, action: Action, rule: LifecycleRule, when: Timed, written_ms: int) -> DueAction:
         if when.date is not None:
-            return Step(int(when.date.timestamp()) * 1000, action, rule.id, f"the rule's date is {when.date:%Y-%m-%d}")
-        return Step(end_of_days(written_ms, when.days or 0, self.day_ms), action, rule.id, f"older than {when.days} d")
+            return DueAction(
+                int(when.date.timestamp()) * 1000, action, rule.id, f"the rule's date is {when.date:%Y-%m-%d}"
+            )
+        return DueAction(
+            end_of_days(written_ms, when.days or 0, self.day_ms), action, rule.id, f"older than {when.days} d"
+        )
 
 
 def end_of_days(start_ms: int, days: int, day_ms: int) -> int:

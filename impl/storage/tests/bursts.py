@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from impl.base.errors import AmberioError, DiskFull
 from impl.base.model import Register
-from impl.protocol.acceptor import Step as AcceptorStep
+from impl.protocol.acceptor import AcceptorStep
 from impl.storage.steps import Committed
 from impl.storage.store import Store
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, preparing
@@ -21,7 +21,7 @@ BODIES: Final = (None, b"", b"x", b"y" * 5000)
 SLOTS: Final = 2
 
 
-class Step(msgspec.Struct, frozen=True):
+class BurstRequest(msgspec.Struct, frozen=True):
     """A request for one path: a read, a prepare or an accept. `body` is an index into `BODIES`."""
 
     path: str
@@ -36,7 +36,7 @@ class Step(msgspec.Struct, frozen=True):
 
 
 STEPS: Final = st.builds(
-    Step,
+    BurstRequest,
     st.sampled_from((*PATHS[:2] * 3, *PATHS)),
     st.sampled_from(("accept", "accept", "prepare", "read")),
     st.integers(1, 20),
@@ -56,9 +56,9 @@ class Burst:
     arrival, up to the power cut.
     """
 
-    def __init__(self, asked: list[Step], store: Store, is_dead: Callable[[], bool]) -> None:
+    def __init__(self, asked: list[BurstRequest], store: Store, is_dead: Callable[[], bool]) -> None:
         self.asked = asked
-        self.responses: list[tuple[Step, Response]] = []
+        self.responses: list[tuple[BurstRequest, Response]] = []
         self._store = store
         self._is_dead = is_dead
         self._unanswered: set[int] = set()
@@ -70,7 +70,7 @@ class Burst:
 
         Both are submitted inside `stall`, which may block the disk so that no step is durable yet.
         """
-        reads = [Step(path, "read", 0, 0) for path in sorted({step.path for step in self.asked})]
+        reads = [BurstRequest(path, "read", 0, 0) for path in sorted({step.path for step in self.asked})]
         with stall:
             for step in self.asked:
                 self._ask(step)
@@ -82,10 +82,10 @@ class Burst:
             self._over.clear()
             await asyncio.wait_for(self._over.wait(), WAIT_S)
 
-    def _open(self) -> list[Step]:
+    def _open(self) -> list[BurstRequest]:
         return [step for step in self.asked if id(step) in self._unanswered]
 
-    def _ask(self, step: Step) -> None:
+    def _ask(self, step: BurstRequest) -> None:
         self._unanswered.add(id(step))
         on_response = partial(self._on_response, step)
         if step.what == "read":
@@ -93,7 +93,7 @@ class Burst:
         else:
             self._store.registers.apply_then(step.path, slot_of(step.path), step.decide, on_response)
 
-    def _on_response(self, step: Step, response: Response) -> None:
+    def _on_response(self, step: BurstRequest, response: Response) -> None:
         if not self._is_dead():
             self.responses.append((step, response))
         self._unanswered.discard(id(step))

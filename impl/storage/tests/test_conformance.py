@@ -23,7 +23,7 @@ from impl.base.model import (
     vacant,
 )
 from impl.protocol import events
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import AcceptorStep
 from impl.storage.steps import Committed
 from impl.storage.store import Store
 from impl.storage.tests.engines import SLOTS, OpenStore, every_engine, play, scratch, serving, slot
@@ -243,7 +243,7 @@ def test_the_watermark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engin
         await store.registers.apply("p", slot("p"), accepting("p", 1))
         assert store.watermarks.own == before, "it is not due"
         rising.is_wanted = True
-        await store.registers.apply("p", slot("p"), lambda register: Step(register, False, None))
+        await store.registers.apply("p", slot("p"), lambda register: AcceptorStep(register, False, None))
         assert store.watermarks.own == before, "nothing was written"
         for ballot in (2, 3):
             await store.registers.apply("p", slot("p"), accepting("p", ballot))

@@ -19,7 +19,7 @@ from impl.base.model import (
     Register,
     Unshipped,
 )
-from impl.protocol.acceptor import Step, on_accept
+from impl.protocol.acceptor import AcceptorStep, on_accept
 from impl.protocol.messages import Accept
 from impl.storage.listing import without_body
 from impl.storage.steps import Decide
@@ -128,7 +128,7 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
 
 async def fill(store: Store, registers: dict[str, Register]) -> None:
     async def put(path: str, register: Register) -> None:
-        await store.registers.apply(path, slot(path), lambda _: Step(register, True, None))
+        await store.registers.apply(path, slot(path), lambda _: AcceptorStep(register, True, None))
 
     await asyncio.gather(*(put(path, register) for path, register in registers.items()))
 

@@ -15,7 +15,7 @@ from impl.base.errors import AmberioError, DiskFull, NotReady, Overloaded
 from impl.base.model import UNPROMISED, Ballot, Register
 from impl.config.limits import AdvancedSettings
 from impl.protocol import events
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import AcceptorStep
 from impl.storage.listing import unpacked
 from impl.storage.queries import Queries
 from impl.storage.steps import Committed
@@ -55,14 +55,14 @@ def test_a_raised_floor_is_traced_before_the_next_step_is_decided(tmp_path: Path
             seen.append(event)
             return super().emit(event)
 
-    def look(register: Register) -> Step:
+    def look(register: Register) -> AcceptorStep:
         seen.append(register)
-        return Step(register, False, None)
+        return AcceptorStep(register, False, None)
 
     async def scenario() -> None:
         async with opened(tmp_path, tracer=Watching()) as store:
             await store.registers.apply("a", 1, accepting("a", 1))
-            store.registers.apply_then("a", 1, lambda _: Step(floor, True, None, forgets=True), lambda _: None)
+            store.registers.apply_then("a", 1, lambda _: AcceptorStep(floor, True, None, forgets=True), lambda _: None)
             await store.registers.apply("a", 1, look)
 
     asyncio.run(scenario())

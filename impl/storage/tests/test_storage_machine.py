@@ -35,7 +35,7 @@ from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore
 from impl.storage.slot_files import SlotFiles
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.tests.bursts import PATHS, SLOTS, STEPS, Burst, PoweredTracer, Step
+from impl.storage.tests.bursts import PATHS, SLOTS, STEPS, Burst, BurstRequest, PoweredTracer
 from impl.storage.tests.kept import KeptParts, KeptRegisters
 from impl.storage.tests.power import PoweredDisk, Trouble
 from impl.storage.tests.rig import CACHE_BYTES, disk_stalled, limit_pages, only_disk, store_on
@@ -81,7 +81,7 @@ class StorageMachine(RuleBasedStateMachine):
         self,
         cache_bytes: int,
         log_pages_max: int | None,
-        asked: list[Step],
+        asked: list[BurstRequest],
         trouble: Trouble,
         after_writes: int,
         seed: int,
@@ -102,7 +102,7 @@ class StorageMachine(RuleBasedStateMachine):
     # -- registers
 
     @rule(asked=st.lists(STEPS, min_size=1, max_size=8), stalls=st.booleans(), is_traced=st.booleans())
-    def take_steps(self, asked: list[Step], stalls: bool, is_traced: bool) -> None:
+    def take_steps(self, asked: list[BurstRequest], stalls: bool, is_traced: bool) -> None:
         assert not self.resolve(self.play(asked, stalls))
         self.check()
         if is_traced:  # what was published has its line, and the next commit may forget it
@@ -217,7 +217,7 @@ class StorageMachine(RuleBasedStateMachine):
         self.check()
 
     @rule(asked=st.lists(STEPS, min_size=1, max_size=8), more_pages=st.integers(0, 3), stalls=st.booleans())
-    def fill_the_disk(self, asked: list[Step], more_pages: int, stalls: bool) -> None:
+    def fill_the_disk(self, asked: list[BurstRequest], more_pages: int, stalls: bool) -> None:
         """Run steps on a nearly full disk, and then free the space again.
 
         A commit that does not fit must leave no change, and neither must the steps that depend on it.
@@ -237,7 +237,7 @@ class StorageMachine(RuleBasedStateMachine):
         stalls=st.booleans(),
     )
     def run_into_trouble(
-        self, trouble: Trouble, asked: list[Step], after_writes: int, seed: int, key: Part | None, stalls: bool
+        self, trouble: Trouble, asked: list[BurstRequest], after_writes: int, seed: int, key: Part | None, stalls: bool
     ) -> None:
         self.disk.inject(trouble, after_writes, seed)
         if key is not None:
@@ -296,7 +296,7 @@ class StorageMachine(RuleBasedStateMachine):
             only_disk(self.store)._writer, limit_pages, only_disk(self.store), more_pages
         )
 
-    def play(self, asked: list[Step], stalls: bool) -> Burst:
+    def play(self, asked: list[BurstRequest], stalls: bool) -> Burst:
         async def run() -> Burst:
             burst = Burst(list(asked), self.store, lambda: self.disk.is_dead)
             await burst.run(disk_stalled(self.directory) if stalls else nullcontext())

@@ -20,7 +20,7 @@ class Active(msgspec.Struct, array_like=True):
     undo_next: int
 
 
-class Checkpoint(msgspec.Struct, frozen=True):
+class WalCheckpoint(msgspec.Struct, frozen=True):
     """A fuzzy ARIES checkpoint, taken when the WAL ended at `lsn`. Pages may stay dirty, and transactions open.
 
     Attributes:
@@ -41,7 +41,7 @@ class Checkpoint(msgspec.Struct, frozen=True):
         return min((self.lsn, *self.dirty.values(), *(each.first for each in self.active.values())))
 
 
-def save(files: LogFiles, checkpoint: Checkpoint) -> None:
+def save(files: LogFiles, checkpoint: WalCheckpoint) -> None:
     """Write and sync a checkpoint, overwriting the older of the two checkpoint files."""
     name, encoded = SLOTS[checkpoint.number % 2], msgspec.msgpack.encode(checkpoint)
     files.write(name, 0, _HEADER.pack(MAGIC, len(encoded), crc32c(encoded)) + encoded)
@@ -49,7 +49,7 @@ def save(files: LogFiles, checkpoint: Checkpoint) -> None:
     files.sync_names()
 
 
-def load(files: LogFiles) -> Checkpoint | None:
+def load(files: LogFiles) -> WalCheckpoint | None:
     """Return the newest intact checkpoint, or None if no checkpoint was ever completed.
 
     Raises Corrupt if both checkpoint files exist and neither is intact.
@@ -61,10 +61,10 @@ def load(files: LogFiles) -> Checkpoint | None:
     return max(intact, key=lambda each: each.number, default=None)
 
 
-def _read(files: LogFiles, name: str) -> Checkpoint | None:
+def _read(files: LogFiles, name: str) -> WalCheckpoint | None:
     stored = files.read(name, 0, files.size_bytes(name)).ljust(_HEADER.size, b"\0")
     magic, size_bytes, checksum = _HEADER.unpack_from(stored)
     encoded = stored[_HEADER.size : _HEADER.size + size_bytes]
     if magic != MAGIC or not encoded or checksum != crc32c(encoded):
         return None
-    return msgspec.msgpack.decode(encoded, type=Checkpoint)
+    return msgspec.msgpack.decode(encoded, type=WalCheckpoint)

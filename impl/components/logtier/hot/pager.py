@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from impl.components.logtier.hot import checkpoints
-from impl.components.logtier.hot.checkpoints import Active, Checkpoint
+from impl.components.logtier.hot.checkpoints import Active, WalCheckpoint
 from impl.components.logtier.hot.files import Corrupt, LogFiles
 from impl.components.logtier.hot.pool import Pool, PoolFrame
 from impl.components.logtier.hot.wal import Wal
@@ -86,7 +86,7 @@ class Pager:
     def __init__(self, files: LogFiles, layout: PageLayout) -> None:
         self.wal = Wal(files, layout.segment_bytes, compresses=layout.compresses)
         found = checkpoints.load(files)
-        self._last = found or Checkpoint(0, 0, {}, {}, layout.page_bytes, layout.file_pages)
+        self._last = found or WalCheckpoint(0, 0, {}, {}, layout.page_bytes, layout.file_pages)
         self.file_pages = self._last.file_pages
         self.pool = Pool(files, self.wal, self._last.page_bytes, self.file_pages, layout.pool_bytes)
         self._files = files

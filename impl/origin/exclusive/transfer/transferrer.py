@@ -55,7 +55,7 @@ _UNADDRESSABLE: Final = (
 _OF_ALL: Final = (NoQuorum, OriginUnavailable, OriginThrottled)
 
 
-class Step(msgspec.Struct, frozen=True):
+class TransferStep(msgspec.Struct, frozen=True):
     """The result of transferring or shipping one page of a bucket's paths.
 
     Attributes:
@@ -105,7 +105,7 @@ class Transferrer:
             return False
         return bool((await tier.origin_bucket.sample(tier.key_of(f"{bucket}/"))).objects)
 
-    async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> Step:
+    async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> TransferStep:
         """Bring the next page of a bucket's paths to where its origin's record says that they belong.
 
         Failures of single paths are reported in the result.
@@ -137,26 +137,26 @@ class Transferrer:
         else:
             failed = await self._for_each(paths, self._transfer)
         if is_version(prefix):
-            return Step(0, 0, {object_of(path): why for path, why in failed.items()}, page.next_after)
+            return TransferStep(0, 0, {object_of(path): why for path, why in failed.items()}, page.next_after)
         if not is_flush:
             failed |= await self._left_behind(prefix, after, page.next_after)
         sizes = [head.size_bytes for path, head in items if not head.deleted and path not in failed]
-        return Step(len(sizes), sum(sizes), failed, page.next_after or await self._first_version(prefix))
+        return TransferStep(len(sizes), sum(sizes), failed, page.next_after or await self._first_version(prefix))
 
-    async def stale_step(self, bucket: str, after: str, *, with_records: bool) -> Step:
+    async def stale_step(self, bucket: str, after: str, *, with_records: bool) -> TransferStep:
         """Replace or delete a page of the default origin's outdated copies of a bucket that is being detached.
 
         `after` is STALE_OBJECTS at first, and then the `next_after` of the previous step. If `with_records` is true,
         the version records follow the objects. Errors are handled as in `step`.
         """
         if (tier := self.resolver.default) is None:
-            return Step(0, 0, {}, None)
+            return TransferStep(0, 0, {}, None)
         copies = StaleCopies(self._context, self._tiering, self._node, self._coordinator, tier)
         start = STALE_RECORDS if after.startswith(STALE_RECORDS) else STALE_OBJECTS
         keys, token = await copies.page(bucket, after.removeprefix(start) or None, of_records=start == STALE_RECORDS)
         failed = await self._for_each(keys, partial(copies.supersede, bucket))
         following = STALE_RECORDS if with_records and start == STALE_OBJECTS else None
-        return Step(0, 0, failed, following if token is None else start + token)
+        return TransferStep(0, 0, failed, following if token is None else start + token)
 
     async def _for_each(
         self, paths: list[str], work: Callable[[str], Awaitable[None]], raised: tuple[type[AmberioError], ...] = _OF_ALL

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from impl.base.model import Ballot, Head, Register
-from impl.protocol.acceptor import Step, on_accept, on_adopt, on_claim, on_prepare
+from impl.protocol.acceptor import AcceptorStep, on_accept, on_adopt, on_claim, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State
 from impl.protocol.operations import READ, Amend, Change, Condition, Delete, Mark, Put
@@ -129,7 +129,7 @@ class RegisterAdapter(Adapter):
         decide = partial(on_adopt, path=PATH, read="r", found=State(ballot, ballot, head))
         await self._step(replica, decide, taken=True)
 
-    async def _step(self, replica: str, decide: "partial[Step]", taken: bool) -> Committed:
+    async def _step(self, replica: str, decide: "partial[AcceptorStep]", taken: bool) -> Committed:
         committed = await self.stores[replica].registers.apply(PATH, 0, decide)
         if committed.taken != taken:
             raise BrokenPromise(f"the spec says {'taken' if taken else 'refused'}, the acceptor the opposite")

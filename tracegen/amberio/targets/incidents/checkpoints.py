@@ -23,7 +23,7 @@ from impl.config.storage import KeySettings
 from impl.keys.master import MasterKeys
 from impl.origin.bucket.interface import OriginBucket, OriginObject
 from impl.server.server import Server
-from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
+from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS
 from impl.services.recovery.verification import verify
 from tracegen.amberio.cluster.node_config import Sections
@@ -112,7 +112,7 @@ async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
     cases = list(itertools.product((origin.failing_keys, origin.refused_keys), (True, False), PAUSES_S))
     site.rng.shuffle(cases)
 
-    def named(checkpoint: Checkpoint) -> set[str]:
+    def named(checkpoint: ClusterCheckpoint) -> set[str]:
         found = map(checkpoint.registers.get, TABLES)
         return {attribute(each.attributes, "metadata") if each else "absent" for each in found}
 
@@ -410,13 +410,13 @@ async def _write_blocks(site: IncidentSite, before: bytes) -> bytes:
 
 
 @asynccontextmanager
-async def _verified(site: IncidentSite) -> AsyncIterator[list[Checkpoint]]:
+async def _verified(site: IncidentSite) -> AsyncIterator[list[ClusterCheckpoint]]:
     """Record the origin's states during the context, and on exit check that a site can be recovered from each.
 
     Requests to the origin are delayed at random meanwhile, so that they overtake each other. The yielded list is filled
     on exit, with the checkpoint of each recorded state.
     """
-    origin, states, checkpoints = site.origin, list[Objects](), list[Checkpoint]()
+    origin, states, checkpoints = site.origin, list[Objects](), list[ClusterCheckpoint]()
 
     def keep() -> None:
         now = origin.objects()
@@ -442,7 +442,7 @@ def _archive(objects: Objects) -> OriginBucket:
     return open_bucket(bucket, "operator", SimClock(loop), rng)
 
 
-def _checkpoint(objects: Objects, prefix: str = PREFIX) -> Awaitable[Checkpoint]:
+def _checkpoint(objects: Objects, prefix: str = PREFIX) -> Awaitable[ClusterCheckpoint]:
     return read_checkpoint(_archive(objects), prefix, KEYS)
 
 

@@ -19,7 +19,7 @@ from impl.base.errors import AmberioError
 from impl.base.model import NO_BALLOT, UNPROMISED, Applied, Ballot, Head, PartRef, Register, slot_of
 from impl.cluster.registry.file import DirectoryFile
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.protocol.acceptor import Step, on_accept, on_prepare
+from impl.protocol.acceptor import AcceptorStep, on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engines import EngineOptions, open_engine
@@ -163,7 +163,10 @@ class CrashWorkload:
 
         The register's state after a crash is not checked. The store only has to open.
         """
-        for step in (Step(Register(self._ballot()), True, None), Step(UNPROMISED, True, None, forgets=True)):
+        for step in (
+            AcceptorStep(Register(self._ballot()), True, None),
+            AcceptorStep(UNPROMISED, True, None, forgets=True),
+        ):
             await self._storage.store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
             await self._restart()
 
@@ -221,7 +224,7 @@ class CrashWorkload:
         return Ballot(self._round, "n1")
 
 
-def _decided(step: Step, found: Register) -> Step:
+def _decided(step: AcceptorStep, found: Register) -> AcceptorStep:
     return step
 
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from impl.base.model import Ballot, Register, slot_of
 from impl.protocol import events
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import AcceptorStep
 from impl.storage.store import Store
 
 PATHS: Final = (
@@ -53,7 +53,7 @@ class PendingStep:
     path: str
     directory: Path
     found: Register | None = None
-    step: Step | None = None
+    step: AcceptorStep | None = None
 
 
 class CounterModel:

@@ -22,7 +22,7 @@ from impl.base.model import (
     vacant,
 )
 from impl.protocol import events
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import AcceptorStep
 from impl.storage.listing import unpacked
 from impl.storage.steps import Committed, encode_event
 from tracegen.amberio.targets.subsystems.store.machine import StoreProcess
@@ -155,7 +155,7 @@ class RegisterCalls:
     async def fail_to_decide(self) -> None:
         """Submit a step whose decision function raises, and check that the error reaches only this caller."""
 
-        def decide(found: Register) -> Step:
+        def decide(found: Register) -> AcceptorStep:
             raise InvalidArgument("no step")
 
         path = self.draw_path()
@@ -211,20 +211,22 @@ class RegisterCalls:
         late = [job.path for job in jobs if job in self.pending and job.directory in self._process.serving]
         self._model.expect(not late, f"{call} returns before earlier steps of {late} are answered")
 
-    def _decide(self, job: PendingStep, kind: StepKind, found: Register) -> Step:
+    def _decide(self, job: PendingStep, kind: StepKind, found: Register) -> AcceptorStep:
         self._drop(job)  # a full disk has refused its first decision
         ballot = self._model.new_ballot()
         after = changed(kind, found, ballot, self._rng)
         event = events.Floor(path=job.path, ballot=ballot, generation=0)  # any event will do that is unique
         job.found = found
-        job.step = Step(after or found, after is not None, event, forgets=after is not None and kind == "forget")
+        job.step = AcceptorStep(
+            after or found, after is not None, event, forgets=after is not None and kind == "forget"
+        )
         if job.step.taken:
             self._model.in_doubt[encode_event(event)] = job
         if job.step.forgets:
             self._model.ask_floors({self._model.slot_of(job.path): job.step.register})
         return job.step
 
-    def _recover(self, job: PendingStep, kind: StepKind, promised_round: int) -> Step:
+    def _recover(self, job: PendingStep, kind: StepKind, promised_round: int) -> AcceptorStep:
         least = self._model.rows[job.path].promised.round
         self._model.expect(promised_round >= least, f"round {least} was promised, above the bound {promised_round}")
         self._model.expect(job.path in self._model.corrupt, f"{job.path!r} is recovered, though its row is intact")
