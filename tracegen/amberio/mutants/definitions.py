@@ -15,10 +15,10 @@ from typing import Final
 
 from tracegen.core.errors import HarnessError
 
-PACKAGES: Final = ("impl", "tracegen/backends/sim")
+PACKAGES: Final = ("impl", "tracegen/backends/sim", "tracegen/amberio/cluster/sim")
 """The directories in which a mutant's definitions are looked up.
 
-They hold the code of a simulated node: the server, and the simulator's disks and network.
+They hold the code of a simulated node: the server, and the simulator's event loop, disks and network.
 """
 _DEFINED_NAME: Final = re.compile(r"\n(?:async def |def |class )?(\w+)")
 
