@@ -1,5 +1,5 @@
 """The test harness, which runs a workload on a real cluster, injects faults and records the run for the checker.
 
-The harness knows nodes only through their HTTP API, configuration files and traces. Only the simulator imports `impl`,
-because it runs the server's own code in process.
+A plug-in tells the harness how to start and call a system. Everything about Amberio's own server is in the plug-in
+`amberio`, which alone imports `impl`. README.md is a map of the package.
 """

@@ -1,7 +1,7 @@
 """Amberio's plug-in: all that the harness knows about its configuration, APIs, slots and trace events.
 
-`system.py` starts its nodes, `scenario.py` has its tables of a scenario, and `suite.py` its workloads. Scenarios,
-generated `sequences` and incidents (in `targets`) drive a cluster through `deployment`, `operators` and `client`.
+`system.py` is the plug-in itself, and README.md is a map of the parts. The rest of `tracegen` never imports this
+package, but finds its systems and commands through the entry points in pyproject.toml.
 """
 
 from typing import Final

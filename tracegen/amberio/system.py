@@ -1,7 +1,7 @@
 """Amberio's plug-in: how its nodes start on each backend, and which workloads and checkers a scenario gets.
 
 A scenario with `[clients]` or `[rotation]` treats it as a black box, like any other system: those clients use no
-generations and no write ids. All other scenarios have Amberio's own tables (`scenario.py`) and workloads (`suite.py`).
+generations and no write ids. All other scenarios have Amberio's own tables (`scenarios`) and workloads (`load`).
 """
 
 import os

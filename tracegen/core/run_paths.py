@@ -47,7 +47,7 @@ class RunPaths:
 
     @property
     def changes(self) -> Path:
-        """The file with the deliberate changes that mutants (`mutants/`) made to the nodes' source, if any."""
+        """The file with the deliberate changes that mutants made to the nodes' source, if any."""
         return self.root / "changes.json"
 
     @property

@@ -1,1 +1,1 @@
-"""The commands of `tracegen` that exist only for Amberio."""
+"""The commands of `tracegen` that exist only for Amberio. `table.py` lists them."""

@@ -283,7 +283,7 @@ class ClusterShape:
         feature: "none", or "failure_detector" to end a simulated run of three or more nodes with
             `sim/audits/failure_detector.py`.
         spares: The number of nodes, counted from the last, that are not members at first.
-        changes: A script of membership changes (`operators/script.py`), or "none".
+        changes: A script of membership changes (`cluster/procedures/script.py`), or "none".
         engine: The nodes' `storage.engine`. If it is "memory", each kill loses a disk, and audits do not look for
             parts.
         code: The erasure code for bodies above 64 KiB, such as "rs 4+2" (`codes.py`), or "none".

@@ -1,1 +1,1 @@
-"""The runtime of simulations: virtual time, network and disks."""
+"""The runtime of simulations: an event loop in virtual time, and calls that are delayed or fail on purpose."""
