@@ -15,13 +15,15 @@ from urllib.request import urlopen
 import pytest
 import yaml
 
+from checker.tests.support import verdict_with
 from integration.support.cluster import running
 from integration.support.logged import Logged
 from integration.support.packages import ROOT, need
 from integration.support.tls import certificate
 from integration.support.watched import watched
-from tracegen.amberio.search.soak import SoakMetrics, SoakResult
 from tracegen.backends.spawning import free_ports
+from tracegen.search.metrics import SearchMetrics
+from tracegen.search.strategy import Outcome
 
 pytestmark = pytest.mark.deep
 
@@ -65,7 +67,7 @@ def has_data(url: str, query: str) -> bool:
 
 def queries_of(file: Path) -> Iterator[str]:
     """Yield the queries of a dashboard's variables and panels, as Grafana would send them."""
-    dashboard, job = json.loads(file.read_bytes()), "soak" if file.stem == "harness" else "amberio"
+    dashboard, job = json.loads(file.read_bytes()), "search" if file.stem == "harness" else "amberio"
     variables = [each["query"] for each in dashboard["templating"]["list"] if each["type"] == "query"]
     targets = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
     for query in (*(re.sub(r"label_values\((.*), \w+\)", r"\1", each) for each in variables), *targets):
@@ -77,13 +79,13 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
     empty = {query for file in MONITORING.glob("dashboards/*.json") for query in queries_of(file)}
     empty |= {name for rule in RULES for name in re.findall(r"\b(?:amberio|process|tracegen)_\w+", rule["expr"])}
     assert len(empty) > 90
-    nodes, soak, (port,) = watched(tmp_path), SoakMetrics(), free_ports(1)
+    nodes, search, (port,) = watched(tmp_path), SearchMetrics(), free_ports(1)
     more = {"monitoring": {"anonymous": ["healthz", "metrics"]}, "tls": certificate(tmp_path, "own")}
     logged = Logged(tmp_path / "logged", 1, more=more, listeners=("tls",))
     logged.root.mkdir()
-    jobs = {"amberio": [*nodes.ports.values(), *logged.ports.values()], "soak": [port]}
+    jobs = {"amberio": [*nodes.ports.values(), *logged.ports.values()], "search": [port]}
     nodes.allow_rules()
-    with prometheus(tmp_path, jobs) as url, running(nodes), running(logged), soak.served(f"127.0.0.1:{port}"):
+    with prometheus(tmp_path, jobs) as url, running(nodes), running(logged), search.served(f"127.0.0.1:{port}"):
         logged.client().create_bucket(Bucket="logged")
         nodes.set_rules()
         end_s = time.monotonic() + TIMEOUT_S
@@ -95,7 +97,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
             nodes.use_a_volume()
             nodes.use_tables()
             logged.client().put_object(Bucket="logged", Key="key", Body=b"body")
-            soak.count(SoakResult(1, "soak-quiet", "accepted", "", 4.0))
+            search.count(Outcome("quiet-1", verdict_with("accepted")), 4.0)
             time.sleep(1)
             empty = {query for query in empty if not has_data(url, query)}
     assert empty == set()

@@ -13,9 +13,9 @@ from tracegen.core.host import require_linux
 
 EXIT_CODES: Final = {
     "run": ExitCodes(
-        "accepted (with --no-check: the run is evidence)",
+        "accepted, or all findings are known (with --no-check: the run is evidence)",
         "refused: the output has the operations, the event or the problem that shows it",
-        "no verdict: the scenario or plug-in is wrong, the system did not start or recover, or a fault had no effect",
+        "no verdict: the scenario or plug-in is wrong, the system never served, or a fault had no effect",
     ),
     "clean": ExitCodes("nothing is left", "", "the engine cannot be used"),
     "replay": ExitCodes(
@@ -29,14 +29,9 @@ EXIT_CODES: Final = {
         "nothing is wrong with the run, it cannot be run again, or the failure does not reproduce",
     ),
     "search": ExitCodes(
-        "no run failed",
-        "some run failed: the output names the test that was written for it",
-        "no run failed, but some target could not be run on this machine",
-    ),
-    "soak": ExitCodes(
-        "runs were accepted, and none failed",
-        "some failed: they are kept, and `tracegen replay` runs them again",
-        "some could not be executed, or none reached a verdict",
+        "no new finding",
+        "a new finding: the output names its runs, and the test that was written for it",
+        "no new finding, but the plug-in is wrong, a run could not be made or checked, or the search was interrupted",
     ),
     "app": ExitCodes(
         "no schedule that was tried broke a promise",
@@ -64,7 +59,6 @@ GROUPS: Final = {
     },
     "Search for bugs": {
         "search": "tracegen.cli.search:search_command",
-        "soak": "tracegen.cli.soak:soak_command",
     },
     "After a run": {
         "replay": "tracegen.cli.replay:replay_command",

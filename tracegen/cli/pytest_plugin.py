@@ -60,7 +60,6 @@ def search_system(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Se
     from checker.errors import CannotCheck
     from checker.known import read_known
     from checker.testing import warn_if_provisional
-    from tracegen.cli.options import CORES
     from tracegen.core.errors import HarnessError
     from tracegen.search.engine import INTERRUPTED, Limits, Search
     from tracegen.search.strategy import SearchSpace
@@ -71,7 +70,7 @@ def search_system(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Se
         *,
         seed: int = 1,
         known: str | PathLike[str] | None = None,
-        jobs: int = CORES,
+        jobs: int | None = None,
         cluster: str | None = None,
         runs: str | PathLike[str] | None = None,
         **fields: Any,

@@ -38,8 +38,8 @@ def replay_command(
     Each gets the same scenario, seed, faults and backend. In the simulator the same happens again, event by event. On
     real nodes the timing differs, and so may the result. For a run of a plug-in, repeat its --system and --set.
 
-    Example: tracegen replay runs/soak/soak-kill-one-17
-             tracegen replay runs/soak --check-only
+    Example: tracegen replay runs/kill-one-17
+             tracegen replay runs/sim --check-only
     """
     found, changed = runs_below(runs), 0
     for number, run_paths in enumerate(found, start=1):

@@ -14,12 +14,10 @@ from checker.progress import Progress
 from checker.scope import counted
 from checker.terminal import echo, echo_json
 from tracegen.cli.options import (
-    CORES,
     FILES_HELP,
     OVERLAP_HELP,
     RUNS,
     AsJson,
-    Jobs,
     Mutants,
     Options,
     Runs,
@@ -98,6 +96,10 @@ Shrink = Annotated[
 Tests = Annotated[
     Path | None, _option(None, "DIR", "Write the test for each new finding into this directory.", "the search's own")
 ]
+Jobs = Annotated[
+    int | None,
+    _option(None, "N", "Make this many runs at a time.", "two for each core; for Amberio, one", min=1, max=256),
+]
 DaskAddress = Annotated[str | None, _option(None, "ADDRESS", "Make the runs on the Dask cluster of this scheduler.")]
 Metrics = Annotated[str, _option(None, "HOST:PORT", "Serve metrics for Prometheus at this address.")]
 
@@ -157,7 +159,7 @@ def search_command(
     )
     minutes = minutes or (MINUTES if cpu_minutes is None and max_runs is None else inf)
     limits = Limits(60 * minutes, 60 * (cpu_minutes or inf), max_runs, 1 if fail_fast else inf)
-    report = _with_progress(Search(space, runs, tests, jobs or CORES, cluster), limits, shrink, metrics)
+    report = _with_progress(Search(space, runs, tests, jobs, cluster), limits, shrink, metrics)
     if as_json:
         echo_json(report)
     else:

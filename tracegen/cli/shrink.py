@@ -29,6 +29,12 @@ def shrink_command(
     ] = None,
     system: SystemName = None,
     options: Options = None,
+    finding: Annotated[
+        str,
+        typer.Option(
+            metavar="TEXT", help="With --system, keep the finding that has this text.", show_default="the first"
+        ),
+    ] = "",
     seconds: Annotated[
         float | None,
         typer.Option(
@@ -54,7 +60,7 @@ def shrink_command(
     """Reduce a failing run to a small scenario that still fails.
 
     For a run of a plug-in, repeat its --system and --set. It is run again with ever fewer and shorter faults, as long
-    as it shows the same kind of anomaly at least half as often. New runs then measure how often the result fails.
+    as it shows the same finding at least half as often. New runs then measure how often the result fails.
 
     Without --system, a run of Amberio is repeated on simulated nodes, with ever fewer operations, faults, nodes and
     keys. A run of real processes can be shrunk in this way if it also fails in the simulator.
@@ -70,23 +76,30 @@ def shrink_command(
     report = read_report(run_paths)
     if report.backend != "sim" and (system or options or report.system not in ("", DEFAULT)):
         new_system = partial(system_of, run_paths, system, parse_options(options, trusted))
-        _rerun(run_paths, new_system, tries, seconds or rerunning.BUDGET_S, file)
+        _rerun(run_paths, new_system, tries, seconds or rerunning.BUDGET_S, file, finding)
         return
+    if finding:
+        raise HarnessError("--finding is for runs of real nodes with --system; leave it out")
     plugin = load(system or DEFAULT)
     if plugin.shrinker is None:
         raise HarnessError(f"{plugin.name} cannot shrink simulated runs; name the run's own plug-in with --system")
     raise typer.Exit(pkgutil.resolve_name(plugin.shrinker)(run_paths, file, seconds, check))
 
 
-def _rerun(run_paths: RunPaths, new_system: Callable[[], System], tries: int, budget_s: float, file: Path) -> None:
+def _rerun(
+    run_paths: RunPaths, new_system: Callable[[], System], tries: int, budget_s: float, file: Path, finding: str
+) -> None:
     """Shrink the run on real nodes, and print the result. Raises HarnessError."""
     with Progress("shrinking") as progress:
-        rerun = rerunning.shrink_by_rerunning(run_paths, new_system, tries, budget_s, progress.notify)
+        rerun = rerunning.shrink_by_rerunning(run_paths, new_system, tries, budget_s, progress.notify, finding)
     rerun.write(file)
     reduction = rerun.reduction
     lines = [rerun.summary(), summary_line("finding", str(rerun.identity))]
     for fault in reduction.scenario.faults:
-        lines.append(summary_line("fault", f"{fault.nemesis} {fault.target} at {fault.at_s:g} s for {fault.for_s:g} s"))
+        start = f"at the first {fault.when} after" if fault.is_at_event else "at"
+        lines.append(
+            summary_line("fault", f"{fault.nemesis} {fault.target} {start} {fault.at_s:g} s for {fault.for_s:g} s")
+        )
     ending = (
         "" if reduction.is_complete else "; the time ran out, so more --seconds or fewer --tries may shrink it further"
     )

@@ -33,6 +33,8 @@ TIMEOUT_S: Final = 900.0
 TLC_S: Final = 600
 """The checker's timeout for each run of TLC. It is below `TIMEOUT_S`, so that the checker can report it."""
 STOP_S: Final = 10.0
+TRACES_VIEW: Final = "spec"
+"""The folder in a plug-in's run that presents its traces to the checker as a run of their own."""
 
 
 async def check(
@@ -92,7 +94,7 @@ def plugin_checkers(
 
 async def _check_events(system: System, session: Session | None, run_paths: RunPaths) -> Verdict:
     """Check what the nodes have traced or logged, in a view of the run that has only the traces."""
-    view, manifest = RunPaths(run_paths.root / "spec"), str(system.folder / str(system.manifest))
+    view, manifest = RunPaths(run_paths.root / TRACES_VIEW), str(system.folder / str(system.manifest))
     try:
         for node in system.cluster.values():
             await call(_extract_events, system, node)

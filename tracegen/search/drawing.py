@@ -22,7 +22,7 @@ from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Rotation, Scenario
 from tracegen.core.system import System
-from tracegen.faults.registry import declaration
+from tracegen.faults.registry import declaration, may_follow_up
 from tracegen.faults.schedule import FOR_S_MIN
 from tracegen.runner.backends import check_backend, check_presets, default_backend
 from tracegen.runner.scenario_file import to_toml
@@ -50,6 +50,7 @@ class DrawnScenarios(Strategy):
     The constructor raises `HarnessError` if the plug-in or its backend does not support some part of `space`.
     """
 
+    runs_per_core = 2  # real nodes spend most of a run waiting
     needs_verdicts = True
     """Whether each run must get a verdict. A run that has tested too little is then repeated."""
 
@@ -88,7 +89,10 @@ class DrawnScenarios(Strategy):
         tolerated = [kind for kind in self.faults if space.faults is not None or kind in system.faults]
         faults = _few_faults(tolerated, seed, rng)
         damages_files = any(declaration(kind).needs is Capability.FILES for kind in faults)
-        events = default_scenario(system).event_kinds() if rng.random() < TRIGGERED_SHARE else ()
+        has_triggers = rng.random() < TRIGGERED_SHARE and any(
+            map(may_follow_up, set(faults) - set(system.own_faults()))
+        )
+        events = default_scenario(system).event_kinds() if has_triggers else ()
         scenario = default_scenario(
             system,
             faults,
@@ -121,7 +125,10 @@ class DrawnScenarios(Strategy):
         return Job(str(identity), partial(_shrink, self._runs[run.name], identity, test))
 
     def shrink_command(self, run: Path, identity: Identity) -> str:
-        options = self._runs[run.name].options
+        drawn = self._system.variable_options
+        options = {
+            name: value for name, value in self._runs[run.name].options.items() if value not in drawn.get(name, ())
+        }
         sets = (word for name, value in options.items() for word in ("--set", f"{name}={redacted(value, options)}"))
         words = ["tracegen", "shrink", str(run), "--system", self._space.system, *sets, "--finding", str(identity)]
         return shlex.join(words)

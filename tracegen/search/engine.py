@@ -3,6 +3,7 @@
 Each finding is on disk, with its run and a regression test, as soon as it is found. So an interruption loses nothing.
 """
 
+import os
 import pkgutil
 import shutil
 import signal
@@ -52,7 +53,8 @@ class Search:
     Args:
         runs: The directory in which the search creates its own.
         tests: The directory for the regression tests, or None for that of the search.
-        jobs: The number of runs at a time. A system that the harness does not start gets only one.
+        jobs: The number of runs at a time, or None for the strategy's choice. A system that is already running
+            gets only one.
         cluster: The address of a Dask scheduler, each of whose workers' threads makes one run at a time.
 
     Raises:
@@ -60,7 +62,12 @@ class Search:
     """
 
     def __init__(
-        self, space: SearchSpace, runs: Path, tests: Path | None = None, jobs: int = 1, cluster: str | None = None
+        self,
+        space: SearchSpace,
+        runs: Path,
+        tests: Path | None = None,
+        jobs: int | None = None,
+        cluster: str | None = None,
     ) -> None:
         system = load(space.system, space.options)
         if system.running_at and cluster:
@@ -77,7 +84,8 @@ class Search:
             raise HarnessError(
                 f"{error.filename} cannot be created: {error.strerror}; name another directory"
             ) from None
-        self._workers = Workers(self._directory, 1 if system.running_at else jobs, cluster, self._strategy.first)
+        jobs = 1 if system.running_at else jobs or self._strategy.runs_per_core * len(os.sched_getaffinity(0))
+        self._workers = Workers(self._directory, jobs, cluster, self._strategy.first)
         self._begun_s: dict[str, float] = {}
         self.report = SearchReport(
             system=system.name,

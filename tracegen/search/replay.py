@@ -15,7 +15,7 @@ from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
-from tracegen.runner.checking import check, verify
+from tracegen.runner.checking import TRACES_VIEW, check, verify
 from tracegen.runner.report import read_report
 from tracegen.runner.run import run, suite_of
 from tracegen.systems.loading import DEFAULT, load, scenario_for, system_named_in
@@ -55,7 +55,7 @@ def runs_below(paths: list[Path]) -> list[RunPaths]:
         inside = [path] if (path / "run.json").is_file() else sorted(file.parent for file in path.rglob("run.json"))
         if not inside:
             raise HarnessError(f"{path} is not the directory of a run, nor are there any in it")
-        found += [RunPaths(run) for run in inside]
+        found += [RunPaths(run) for run in inside if not (run.name == TRACES_VIEW and run.parent in inside)]
     return found
 
 
@@ -64,11 +64,17 @@ def system_of(run_paths: RunPaths, name: str | None = None, options: Mapping[str
 
     Plug-ins and their options can execute code, so they are never taken from the run's own files. Unless the run used
     Amberio without options, the user must name the plug-in in `name` and repeat the recorded `options`.
+    Values that the plug-in itself lists in `variable_options` need not be repeated.
     A run of Amberio gets its recorded mutants, so call `require_trusted` first.
 
     Raises:
         HarnessError: The plug-in is not named, or the options differ. The message shows the flags to give.
     """
+    if name and run_paths.scenario.exists():
+        declared, recorded = load(name, options).variable_options, system_named_in(run_paths.scenario)[1]
+        options = {key: value for key, value in recorded.items() if value in declared.get(key, ())} | dict(
+            options or {}
+        )
     _require_named(run_paths, name, options)
     if name or options:
         return load(name or DEFAULT, options)
@@ -145,14 +151,6 @@ def first_reason(verdict: Verdict) -> str:
     return next(iter(verdict.reasons), "")
 
 
-def failure_of(verdict: Verdict) -> str:
-    """Return the first reason for a refused verdict, in one line, or "" for any other verdict.
-
-    A run that merely exercised too little to count as evidence has not failed.
-    """
-    return first_reason(verdict) if verdict.status == "refused" else ""
-
-
 def _require_named(run_paths: RunPaths, name: str | None, options: Mapping[str, str] | None) -> None:
     """Raise `HarnessError` unless the user has named the plug-in of a saved run, and repeated its options."""
     named, recorded = system_named_in(run_paths.scenario) if run_paths.scenario.exists() else (DEFAULT, {})
@@ -163,9 +161,10 @@ def _require_named(run_paths: RunPaths, name: str | None, options: Mapping[str, 
 
 
 def _verdict(run_paths: RunPaths) -> str:
-    """Return the status of a run's saved verdict, or "" if the run was never checked."""
+    """Return the status of a run's saved verdict as if no finding were known, or "" if the run was never checked."""
     try:
-        return msgspec.json.decode(run_paths.verdict.read_bytes(), type=Verdict).status
+        verdict = msgspec.json.decode(run_paths.verdict.read_bytes(), type=Verdict)
+        return "refused" if verdict.known else verdict.status
     except FileNotFoundError:
         return ""
     except msgspec.MsgspecError as error:

@@ -87,6 +87,8 @@ class Strategy(ABC):
     """A line of Python that each worker process runs when it starts."""
     faults: Sequence[str] = ()
     """The kinds of fault that the search should inject. The report names those that never took effect."""
+    runs_per_core: int = 1
+    """The default number of runs at a time for each core."""
     shrinks: bool = False
     """Whether shrinking is cheap enough to be the default."""
 

@@ -179,11 +179,11 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'tracegen_runs_total{result="failed"}', values: 0x59 1x60}
+      - {series: 'tracegen_runs_total{result="refused"}', values: 0x59 1x60}
       - {series: 'tracegen_runs_total{result="accepted"}', values: 0+1x120}
     promql_expr_test:
       - *quiet
-      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioSoakFailed"}', value: 1}]}
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioSearchFailed"}', value: 1}]}
 
   - interval: 1m
     input_series:

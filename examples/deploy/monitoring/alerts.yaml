@@ -312,10 +312,10 @@ groups:
           description: Run amberio cluster finalize, or go back to the previous release.
           runbook_url: docs/operate/runbooks.md#amberioupgradeunfinished
 
-      - alert: AmberioSoakFailed
-        expr: tracegen_runs_total{result="failed"} > 0
+      - alert: AmberioSearchFailed
+        expr: tracegen_runs_total{result="refused"} > 0
         labels: {severity: warning}
         annotations:
-          summary: "The soak test at {{ $labels.instance }} has found a run that is refused."
+          summary: "The search at {{ $labels.instance }} has found a run that is refused."
           description: The run is kept in its --runs directory, and checker verify explains it.
-          runbook_url: docs/operate/runbooks.md#amberiosoakfailed
+          runbook_url: docs/operate/runbooks.md#amberiosearchfailed

@@ -29,6 +29,8 @@ QUIET_S: Final = 1.0
 class DrawnRotations(DrawnScenarios):
     """The search that any plug-in gets. Amberio's written scenarios are not run first, because they take hours."""
 
+    runs_per_core = 1
+
     def saved_jobs(self) -> Sequence[Job[Outcome]]:
         return ()
 

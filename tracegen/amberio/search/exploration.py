@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from checker.identity import Identity
 from checker.verdict import Verdict, run_check
-from tracegen.amberio.mutants.catalogue import changes_of
 from tracegen.amberio.mutants.process import first_line, mutants_here
 from tracegen.amberio.search.budget import USUAL_RUN_S, TargetTotals, next_target
 from tracegen.amberio.search.crossing import CrossedScenarios, DrawnRotations
@@ -44,7 +43,7 @@ def strategy_for(system: System, space: SearchSpace) -> Strategy:
 class Exploration(Strategy):
     """A coverage-guided choice of cases from several simulator targets.
 
-    The constructor raises `HarnessError` if a target or a mutant does not exist, or if an option does not apply.
+    The constructor raises `HarnessError` if a target does not exist, or if an option does not apply.
     """
 
     shrinks = True
@@ -53,7 +52,6 @@ class Exploration(Strategy):
         if space.known or space.options.keys() - {"mutant"}:
             raise HarnessError("--known and --set do not apply to Amberio's simulator; use --backend process")
         mutants = space.options.get("mutant", "").splitlines()
-        changes_of(mutants)
         for name in space.targets:
             find_target(name)
         self.first = first_line(mutants)

@@ -1,15 +1,10 @@
-"""Any plug-in has what Amberio has: scenario files, overlapping faults, replay and soak. Shown on the toy."""
+"""Any plug-in has what Amberio has: scenario files, overlapping faults and replay. Shown on the toy."""
 
-import json
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from checker.history import read_history
-from tracegen.amberio.search import soak
-from tracegen.runner.scenario_file import to_toml
-from tracegen.systems.loading import TOY, load, load_scenario
 from tracegen.systems.tests.test_systems import tracegen
 
 pytestmark = pytest.mark.gate
@@ -52,25 +47,3 @@ def test_a_file_is_validated_against_its_system() -> None:
     Path("bad.toml").write_text(OVERLAP.replace('"n3"', '"n4"') + "cluster.factor = 3")
     output = tracegen("run", "bad.toml").output
     assert "faults[1].target is 'n4'" in output and "cluster is not a key here" in output
-
-
-def test_a_soak_test_draws_faults_in_turn_and_overlapping_and_each_can_be_read_back() -> None:
-    faults, file = ("kill", "pause", "bit_flip"), Path("drawn.toml")
-    drawn = [soak.draw_for(load("toy"), seed, faults, files="*.db", overlap=3) for seed in range(30)]
-    for scenario in drawn:
-        file.write_text(to_toml(scenario))
-        assert load_scenario(str(file))[1] == replace(scenario, path=file)
-    assert {each.rotation and (each.rotation.files, each.rotation.overlap) for each in drawn} == {
-        ("*.db", 1),
-        ("*.db", 3),
-    }
-
-
-@pytest.mark.deep
-def test_a_soak_test_keeps_the_run_in_which_the_toy_loses_writes() -> None:
-    Path("server.py").write_text((TOY / "server.py").read_text())
-    plugin = (TOY / "system.toml").read_text().replace('"kill", "pause", "partition"', '"disk_lost"')
-    Path("lossy.toml").write_text(plugin.replace('"n1", "n2", "n3"', '"n1"'))
-    done = tracegen("soak", "--system", "lossy.toml", "--minutes", "0.1", "--json")
-    assert done.exit_code == 1, done.output
-    assert Path(json.loads(done.stdout)["run"], "scenario.toml").is_file()

@@ -1,11 +1,10 @@
 """`tracegen search` shares its time among the targets, and turns each failure into a test of that bug."""
 
 import json
-import os
 import random
 from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -16,17 +15,18 @@ from typer.testing import CliRunner
 from tracegen.amberio.model.state import State
 from tracegen.amberio.mutants.process import call_with
 from tracegen.amberio.scenarios.scenario import AmberioScenario
-from tracegen.amberio.search import exploration, regression
-from tracegen.amberio.search.exploration import Exploration, Limits
+from tracegen.amberio.search import regression
 from tracegen.amberio.search.guidance import Guide
 from tracegen.amberio.search.regression import fails
 from tracegen.amberio.targets import plans
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.model import generator_of, setup_of
 from tracegen.amberio.targets.table import TARGETS
-from tracegen.backends.child import call_in_child
+from tracegen.backends.child import ChildDied
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
+from tracegen.search import engine
+from tracegen.search.workers import Workers
 
 pytestmark = pytest.mark.gate
 
@@ -41,20 +41,23 @@ class FakeRuns:
     def monotonic(self) -> float:
         return sum(10 if case.target == "model" else 1 for case in self.cases)
 
-    def call_with(self, mutants: object, alarm: object, function: object, case: Case, *_: object) -> RunResult:
+    def results(self, jobs: Iterable[Any]) -> Iterator[tuple[str, RunResult | HarnessError]]:
+        return ((job.name, self._result(*job.function.args)) for job in jobs)
+
+    def _result(self, case: Case) -> RunResult | HarnessError:
         self.cases.append(case)
         if case.target == self.unavailable:
-            raise HarnessError("no FUSE")
+            return HarnessError("no FUSE")
         if case.target == self.crashing:
-            call_in_child(os._exit, 3)
+            return ChildDied("a worker process died with exit code 3")
         reached = frozenset({("Ship", case.name)} if case.target == self.fruitful else ())
         return msgspec.structs.replace(RunResult.of([]), cpu_s=10 if case.target == "model" else 1, reached=reached)
 
 
 @pytest.fixture
 def fake(monkeypatch: pytest.MonkeyPatch) -> FakeRuns:
-    monkeypatch.setattr(exploration, "time", runs := FakeRuns())
-    monkeypatch.setattr(exploration, "call_with", runs.call_with)
+    monkeypatch.setattr(engine, "time", runs := FakeRuns())
+    monkeypatch.setattr(Workers, "results", runs.results)
     return runs
 
 
@@ -67,7 +70,7 @@ def search(directory: Path, *options: str) -> tuple[int, Any]:
 
 def test_each_search_tries_all_targets_from_a_new_first_seed(fake: FakeRuns, tmp_path: Path) -> None:
     code, report = search(tmp_path, "--minutes=30")
-    assert (code, report["tests"]) == (0, [])
+    assert (code, report["findings"]) == (0, [])
     assert {case.target for case in fake.cases if case.seed == report["first_seed"]} == TARGETS.keys()
     assert search(tmp_path, "--minutes=1")[1]["first_seed"] != report["first_seed"]
 
@@ -130,14 +133,14 @@ def test_the_written_test_repeats_a_varied_case(target: str, tmp_path: Path, mon
 def test_a_target_that_cannot_run_is_reported_while_the_others_go_on(fake: FakeRuns, tmp_path: Path) -> None:
     fake.unavailable = "crash"
     code, report = search(tmp_path, "--minutes=1", "--target=crash", "--target=store")
-    assert (code, report["targets"]["crash"]["error"], report["targets"]["store"]["runs"]) == (2, "no FUSE", 59)
+    assert (code, *report["errors"], report["details"]["store"]["runs"]) == (2, "crash could not be run: no FUSE", 59)
 
 
 def test_a_run_that_ends_its_process_is_a_failure(fake: FakeRuns, tmp_path: Path) -> None:
     fake.crashing = "store"
     code, report = search(tmp_path, "--fail-fast", "--seed=5", "--target=store")
     assert code == 1
-    assert "replay_seed('store', 5)" in Path(*report["tests"]).read_text()
+    assert "replay_seed('store', 5)" in Path(report["findings"][0]["test"]).read_text()
 
 
 @pytest.mark.deep  # how far a failure shrinks depends on the speed of the machine
@@ -155,7 +158,9 @@ def test_a_run_that_ends_its_process_is_a_failure(fake: FakeRuns, tmp_path: Path
 def test_a_failure_becomes_a_test_that_fails_only_with_the_bug(
     target: str, mutant: str, steps: str, tmp_path: Path
 ) -> None:
-    runs = Exploration([target], 1, tmp_path, tmp_path, [mutant]).results(Limits(), jobs=1)
-    source = next(run.test for run in islice(runs, 100) if run.test).read_text()
+    _, report = search(
+        tmp_path, f"--target={target}", f"--mutant={mutant}", "--seed=1", "--max-runs=100", "--fail-fast"
+    )
+    source = Path(report["findings"][0]["test"]).read_text()
     assert steps in source
     assert (call_with([mutant], fails, source), fails(source)) == (True, False)
