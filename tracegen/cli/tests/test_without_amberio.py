@@ -27,7 +27,7 @@ def test_the_help_lists_only_the_commands_for_any_system(tmp_path: Path) -> None
     assert "shrink" in done.stdout and "mutants" not in done.stdout
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_run_of_the_toy_is_refused_and_shrunk(tmp_path: Path) -> None:
     done = tracegen(tmp_path, "run", *STALE_TOY, "--faults", "partition", "--seconds", "0", "--out", "run")
     assert done.returncode == 1 and "REFUSED" in done.stdout, done.stderr
