@@ -19,7 +19,7 @@ PRESET_SKEW_MS: Final = 120_000.0
 PRESET_DROP_SHARE: Final = 0.2
 FOR_S_MIN: Final = 0.1
 """The shortest fault that a scenario file may have."""
-ARMED_EARLY_S: Final = 1.0
+ARMED_EARLY_S: Final = 3.0
 """The maximum time by which the repetition of a fault begins to wait before its event is expected."""
 ORDER_MARGIN_S: Final = 0.05
 """The time that keeps a repeated follow-up behind the fault before it, even when both times are rounded."""
