@@ -1,4 +1,4 @@
-"""Records client histories, and checks histories and traces, from a Python test suite.
+"""Records client histories, and checks histories, traces and code, from a Python test suite.
 
     recorder = HistoryRecorder(unknown=(TimeoutError,))
     with recorder.call("write", 1, key="x"):
@@ -17,7 +17,7 @@ import json
 import threading
 import time
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -25,16 +25,30 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from checker.behaviours import Behaviours, DriveReport, drive
 from checker.history import Fault, History, Model, Operation, Outcome, check_history, find_model
 from checker.report import as_text
+from checker.scope import PROVISIONAL
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 
-__all__ = ["Call", "HistoryRecorder", "ProvisionalWarning", "assert_history", "assert_trace"]
+__all__ = [
+    "Call",
+    "CoverageWarning",
+    "HistoryRecorder",
+    "ProvisionalWarning",
+    "assert_follows",
+    "assert_history",
+    "assert_trace",
+]
 
 
 class ProvisionalWarning(UserWarning):
     """The warning that a run was accepted by an outdated TLC. Make it an error to get the effect of `--strict`."""
+
+
+class CoverageWarning(UserWarning):
+    """The warning that code followed a spec, but that some actions, variables or steps went untested."""
 
 
 @dataclasses.dataclass
@@ -206,6 +220,31 @@ def assert_trace(run: Path, manifest: Path | None = None, options: Options | Non
     __tracebackhide__ = True
     options = options or Options()
     return _accepted(verify(run, dataclasses.replace(options, manifest=manifest or options.manifest)), None)
+
+
+def assert_follows(behaviours: Behaviours, driver: Callable[..., object]) -> DriveReport:
+    """Assert that code follows the behaviours of a spec, and return a report of what was tested.
+
+    The function issues a CoverageWarning if the report has gaps, and a ProvisionalWarning if TLC is outdated.
+
+    Args:
+        behaviours: The result of `checker.behaviours.simulate`.
+        driver: A class with a method for each action, and the method `state` (see `checker.behaviours.drive`).
+
+    Raises:
+        AssertionError: The code and the spec differ, or the code raised an exception. The message has the shortest
+            such behaviour that was found, the differing values, and the seed.
+        CannotCheck: The driver does not fit the spec, for example because a method is missing.
+    """
+    __tracebackhide__ = True
+    report = drive(behaviours, driver)
+    if report.difference is not None:
+        raise AssertionError(str(report)) from report.difference.error
+    if any(report.gaps()):
+        warnings.warn(str(report), CoverageWarning, stacklevel=2)
+    if behaviours.is_provisional:
+        warnings.warn(f"the result for {behaviours.spec} is {PROVISIONAL}", ProvisionalWarning, stacklevel=2)
+    return report
 
 
 def warn_if_provisional(verdict: Verdict) -> None:
