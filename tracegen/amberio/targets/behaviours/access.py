@@ -22,12 +22,12 @@ from impl.node.coordinator.reader import ChosenHead
 from impl.protocol.messages import LEASE_S
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import (
+    Action,
     Adapter,
     Process,
     SteppedNode,
     cut_off,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 OWNER: Final = Identity("owner-key", "owner")
 REGISTER: Final = START + account_id(OWNER.name)
@@ -63,7 +63,7 @@ class AccessAdapter(Adapter):
         self._setup_writes = self.heads[REGISTER].generation - 1
         self._request, self._signed_with = "idle", ("", "")
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case "Tick", bound:
                 self.clock.elapsed_s += LEASE_S / bound
@@ -89,7 +89,7 @@ class AccessAdapter(Adapter):
             case "FailLookup", node:
                 Process(self.sim, self._directories[node].credential(*self._signed_with)).require("NoQuorum")
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         account = self.sim.run(self._observer.accounts.open(OWNER.name)).account
         active = {key for key, user in self._users.items() if account.get(AccessKey, user.access_key_id).is_active}
         return {

@@ -23,7 +23,6 @@ from impl.storage.memory import Dictionary, MemoryQuota
 from tracegen.amberio.cluster.scripting import BrokenPromise
 from tracegen.amberio.cluster.sim.environment import EPOCH_MS, SimRandom
 from tracegen.amberio.cluster.sim.simulation import Simulation
-from tracegen.amberio.targets.behaviours.walks import Action
 
 REPLICAS: Final = ReplicaSet(("n1", "n2", "n3"), 2)
 OPERATIONS_MAX: Final = 100
@@ -32,12 +31,16 @@ INSTANT_S: Final = 1e-6
 MEMORY_BYTES: Final = 2**30
 _PROCESS: Final[ContextVar["Process | None"]] = ContextVar("process", default=None)
 
+Action = tuple[Any, ...]
+"""The name of a step followed by its arguments, such as `("Promise", 1, 5)`."""
+
 
 class Adapter(ABC):
     """The base class for driving the server's code through one behaviour of a spec.
 
-    The runner creates an adapter for each behaviour, and passes the arguments of the walk's step `Init` after `sim`. It
-    calls `take` for each later step, compares `state` with the spec after every step, and finally calls `close`.
+    An adapter is a driver for `checker.behaviours.drive`. Its constructor gets the arguments of the walk's step `Init`
+    after `sim`. It has a method for each step, or `take_action` where steps share their code or have several forms.
+    These raise BrokenPromise if the code is about to do something other than the step.
     """
 
     def __init__(self, sim: Simulation) -> None:
@@ -48,23 +51,8 @@ class Adapter(ABC):
         self.node = SteppedNode(self)
 
     @abstractmethod
-    def take(self, action: Action) -> None:
-        """Make the code take one step of the spec.
-
-        Args:
-            action: The step's name followed by its arguments, such as `("Promise", 1, 5)`.
-
-        Raises:
-            BrokenPromise: The code is about to do something other than this step.
-        """
-
-    @abstractmethod
-    def state(self) -> object:
-        """Return the state of the code, in the form in which the walk prints the state of the spec.
-
-        The two states are compared with `==`. Use a dict for a TLA+ record, a tuple for a sequence, and a set for a
-        set.
-        """
+    def state(self) -> dict[str, object]:
+        """Return the code's value for each field of the record that the walk prints, or else for the name "state"."""
 
     def close(self) -> None:
         """Cancel the processes that have not finished."""
@@ -259,13 +247,6 @@ async def cut_off(path: str) -> ChosenHead:
 
 
 def require_equal(name: str, code: object, spec: object) -> None:
-    """Raise BrokenPromise if a value differs between the code and the spec.
-
-    The message calls the value `name`. For dicts, it names the first field that differs.
-    """
-    if code == spec:
-        return
-    if isinstance(code, dict) and isinstance(spec, dict):
-        for field in spec:
-            require_equal(f"{name}.{field}", code.get(field), spec[field])
-    raise BrokenPromise(f"{name} is {code} in the code, and {spec} in the spec")
+    """Raise BrokenPromise if a value differs between the code and the spec. The message calls the value `name`."""
+    if code != spec:
+        raise BrokenPromise(f"{name} is {code} in the code, and {spec} in the spec")

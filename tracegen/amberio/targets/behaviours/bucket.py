@@ -10,11 +10,11 @@ from impl.services.recovery.guards import NoCheckpoint
 from impl.services.rules.bucket import Bucket, of_head, path_of
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import (
+    Action,
     Adapter,
     Process,
     put,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 NAME: Final = "bucket"
 REGISTER: Final = path_of(NAME)
@@ -44,7 +44,7 @@ class BucketAdapter(Adapter):
         self._etags: set[str] = set()
         self._create(1)
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case ("Create",):
                 self._create(int(self._bucket.creation_id) + 1)
@@ -60,7 +60,7 @@ class BucketAdapter(Adapter):
             case name, deleter, *arguments:
                 self._continue_deletion(self._deleters[deleter], (name, *arguments))
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         head, objects = self.heads[REGISTER], map(self.heads.get, PATHS.values())
         if not head.deleted:
             self._bucket = of_head(NAME, head)

@@ -14,11 +14,11 @@ from impl.components.lakehouse.catalog import store
 from impl.components.lakehouse.catalog.store import KEY_LIFETIME_MS, IdempotencyKey, Transaction, TransactionalStore
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import (
+    Action,
     Adapter,
     Process,
     SteppedNode,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 TABLES: Final = (1, 2)
 
@@ -49,7 +49,7 @@ class CatalogAdapter(Adapter):
         self._helpers: dict[int, Process] = {}
         self._attempts = {number: self._attempt(number, *each) for number, each in enumerate(attempts, start=1)}
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case "Notice", table:
                 self._helpers[table] = Process(self.sim, self._store().get(str(table)))
@@ -67,7 +67,7 @@ class CatalogAdapter(Adapter):
             case name, number, *arguments:
                 self._continue_attempt(number, (name, *arguments))
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         records = {number: self.heads[path] for number, path in self._records.items()}
         return {
             "cell": tuple(map(self._cell, TABLES)),

@@ -12,8 +12,7 @@ from impl.storage.store import Store
 from impl.storage.watermarks import WATERMARKS_PER_DISK
 from impl.tracing.tracer import NoTrace
 from tracegen.amberio.cluster.sim.simulation import Simulation
-from tracegen.amberio.targets.behaviours.adapter import REPLICAS, Adapter, empty_database, topology_of
-from tracegen.amberio.targets.behaviours.walks import Action
+from tracegen.amberio.targets.behaviours.adapter import REPLICAS, Action, Adapter, empty_database, topology_of
 
 RESTORED: Final = "n1"
 PER_DISK_IN_SPEC: Final = 10
@@ -36,12 +35,16 @@ class CopiesAdapter(Adapter):
         for node in reversed(REPLICAS.nodes):
             sim.run(self._start(node, empty_database()))
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         self.sim.run(self._take(action))
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         known = (self._watermarks[node].all().get(f"{RESTORED}/1", 0) for node in REPLICAS.nodes)
-        return tuple(each // WATERMARKS_PER_DISK * PER_DISK_IN_SPEC + each % WATERMARKS_PER_DISK for each in known)
+        return {
+            "state": tuple(
+                each // WATERMARKS_PER_DISK * PER_DISK_IN_SPEC + each % WATERMARKS_PER_DISK for each in known
+            )
+        }
 
     async def _take(self, action: Action) -> None:
         match action:

@@ -13,11 +13,11 @@ from impl.services.outbox import Outboxes
 from impl.services.recovery.guards import NoCheckpoint
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import (
+    Action,
     Adapter,
     Process,
     put,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 GRACE_S: Final = 60
 CONTEXT: Final = "data key"
@@ -40,7 +40,7 @@ class KeyRotationAdapter(Adapter):
         self._rotation = self._node_with(*self._keys)
         self._worker = Process(sim, self._rotation.run_pass()).run_to("done")
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case "Record", key:
                 self.sim.run(self._node_with(key, *self._keys).keys.sealing_key(DEFAULT_KEY))
@@ -69,7 +69,7 @@ class KeyRotationAdapter(Adapter):
                 self._worker.run_to("done")
         self._worker.run_to(*WORKER_STEPS)
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         canary = self.sim.run(self._rotation.keys.canary())
         return {
             "canary": {key: canary[id_].state if id_ in canary else "unused" for id_, key in self._names.items()},

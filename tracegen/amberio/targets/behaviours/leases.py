@@ -21,12 +21,12 @@ from impl.tracing.tracer import NoTrace
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import (
     REPLICAS,
+    Action,
     Adapter,
     Process,
     cut_off,
     require_equal,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 PATH: Final = "leased"
 NO_REPORT: Final = -1
@@ -61,7 +61,7 @@ class LeasesAdapter(Adapter):
         unused: Any = None  # the holder is no replica, and a quorum always agrees
         self._read = partial(Reader(context, unused, unused, lambda *stale: None).known, with_lease=True)
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case ("Ask",):
                 read = Process(self.sim, self._leases.head(PATH, self._read))
@@ -69,7 +69,7 @@ class LeasesAdapter(Adapter):
                 self._reads.append((read, self._on_report))
             case ("AskAgain",):
                 _respond(*self._reads.pop(), (0, 0), without_grant="n1")
-                self.take(("Ask",))
+                self.take_action(("Ask",))
             case "Hold", ballots:
                 _respond(*self._reads.pop(), ballots)
             case "GrantLate", is_asking:
@@ -82,7 +82,7 @@ class LeasesAdapter(Adapter):
                 self.clock.wall_s += wall * LEASE_S / duration
                 self.clock.elapsed_s += monotonic * LEASE_S / duration
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         try:
             head = self.sim.run(self._leases.head(PATH, cut_off))
         except NoQuorum:

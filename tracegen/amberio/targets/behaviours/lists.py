@@ -18,9 +18,8 @@ from impl.node.replica.deletions import DeletionAgreement
 from impl.node.replica.replica import respond_to_scan
 from impl.tracing.tracer import NoTrace
 from tracegen.amberio.cluster.sim.simulation import Simulation
-from tracegen.amberio.targets.behaviours.adapter import Process, cut_off, require_equal, topology_of
+from tracegen.amberio.targets.behaviours.adapter import Action, Process, cut_off, require_equal, topology_of
 from tracegen.amberio.targets.behaviours.register import PATH, RegisterAdapter
-from tracegen.amberio.targets.behaviours.walks import Action
 
 SCAN_S: Final = 1.0
 """The time that is allowed for a scan of a simulated disk to finish."""
@@ -38,7 +37,7 @@ class ListsAdapter(RegisterAdapter):
         super().__init__(sim)
         self._may_scan = defaultdict[str, asyncio.Event](asyncio.Event)
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case "Learn" | "LearnTooEarly", replica:
                 peers = SimpleNamespace(lacking=self._lacking, report_chosen=lambda node, deletions: None)
@@ -56,11 +55,13 @@ class ListsAdapter(RegisterAdapter):
             case ("MustRead",):
                 self._listing.require("NoQuorum")
             case _:
-                super().take(action)
+                super().take_action(action)
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         """Return for each replica whether it has a deletion that it does not know to be chosen."""
-        return tuple(bool(self.sim.run(store.queries.fresh_deletions("", 1))) for store in self.stores.values())
+        return {
+            "state": tuple(bool(self.sim.run(store.queries.fresh_deletions("", 1))) for store in self.stores.values())
+        }
 
     async def _list(self, node: str) -> list[str | None]:
         silent = {"lacking": _no_response, "at": _no_response}

@@ -14,8 +14,7 @@ from impl.protocol.operations import Put
 from impl.protocol.placement import Site
 from impl.protocol.proposer import propose, read_tally
 from tracegen.amberio.cluster.sim.simulation import Simulation
-from tracegen.amberio.targets.behaviours.adapter import Adapter, require_equal
-from tracegen.amberio.targets.behaviours.walks import Action
+from tracegen.amberio.targets.behaviours.adapter import Action, Adapter, require_equal
 
 PATH: Final = "walked"
 NODES: Final = ("1", "2", "3", "4")
@@ -34,7 +33,7 @@ class MembershipAdapter(Adapter):
         self._promises = defaultdict[int, dict[str, State]](dict)
         self._proposed: dict[int, Head | None] = {}
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         rows, now = self._rows, self._epochs[-1]
         match action:
             case "Promise", node, number, epoch:
@@ -61,7 +60,7 @@ class MembershipAdapter(Adapter):
             case ("Abandon",):
                 self._epochs.append(wanting(now, [replace(each, state="active") for each in now.members], 3, 2))
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         group = self._epochs[-1].groups[0]
         return {
             "rows": {(at, row.promised.round, row.accepted.round, row.generation) for at, row in self._rows.items()},

@@ -21,8 +21,8 @@ from impl.storage.memory import Dictionary, MemoryDisk, MemoryQuota
 from impl.storage.multidisk.discovery import Label, find_disks, read_label
 from impl.storage.multidisk.mirror import Mirror
 from tracegen.amberio.cluster.sim.simulation import Simulation
-from tracegen.amberio.targets.behaviours.adapter import MEMORY_BYTES, Adapter, empty_database, require_equal
-from tracegen.amberio.targets.behaviours.walks import LENGTH, Action
+from tracegen.amberio.targets.behaviours.adapter import MEMORY_BYTES, Action, Adapter, empty_database, require_equal
+from tracegen.amberio.targets.behaviours.walks import LENGTH
 
 PATHS: Final = {number: Path("/walk", str(number)) for number in (1, 2, 3)}
 NODE: Final = NodeSettings("n1", Address("n1", 1), Address("n1", 1), "n1", tuple(map(DiskSettings, PATHS.values())))
@@ -46,7 +46,7 @@ class MirrorAdapter(Adapter):
             self._disk.write(path / DISK_TABLE, Label(number, DiskTable("n1", records, (1,), sequence=1)).encoded())
         self._call = _BlockingCall(partial(self._start, PATHS))
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case "Begin", number:
                 self._begin(self._mirror.commit, Batch(puts=[Put(str(number), 0, Register(Ballot(number, "n1")))]))
@@ -77,7 +77,7 @@ class MirrorAdapter(Adapter):
             case "Start", present:
                 self._begin(self._start, present)
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         whole = {number: engine.reopened() for number, engine in self._engines.items() if not engine.is_partial}
         rows = {(at, int(row.path)) for at, each in whole.items() for row in each.page("", LENGTH, with_bodies=False)}
         return {"rows": rows, "labels": tuple(map(self._label, PATHS.values()))}

@@ -17,12 +17,12 @@ from impl.services.rules.notification import NotificationConfiguration, Subscrip
 from impl.services.rules.replication import Stamp
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import (
+    Action,
     Adapter,
     Process,
     SteppedNode,
     put,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 PATH, REPLICA, TARGET = "source/key", "destination/key", "hook"
 SETTINGS: Final = RuleSettings(targets=(TargetSettings(name=TARGET, accounts=("*",)),))
@@ -46,7 +46,7 @@ class OutboxAdapter(Adapter):
         self._senders: dict[int, Process] = {}
         self._sent: set[int] = set()
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case "Announce", write, is_all_confirmed:
                 # The next writer reads early, so that its update may conflict. Since an update takes effect when it
@@ -77,7 +77,7 @@ class OutboxAdapter(Adapter):
             case "Remove", generation:
                 self._senders[generation].run_to("done", "find")
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         entries, versions = self._entries(), self.heads[REPLICA].versions if REPLICA in self.heads else ()
         replicas = filter(None, (_stamp(0).earlier_in(version.attributes) for version in versions))
         return {

@@ -12,7 +12,6 @@ from tracegen.amberio.targets.behaviours.adapter import (
     Process,
     put,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 PREFIX: Final = "bucket/"
 
@@ -32,28 +31,32 @@ class QuotaAdapter(Adapter):
         self._certain: dict[str, Head] = {}
         self._list = Process(sim, self._quotas.usage(self._bucket, fresh=True)).run_to("done")
 
-    def take(self, action: Action) -> None:
-        match action:
-            case "Reserve", write:
-                self._requests[write] = Process(self.sim, self._request(write)).run_to("respond")
-            case "Refuse", write:
-                request = Process(self.sim, self._request(write)).run_to("waiting")
-                request.wait(WAIT_S)
-                request.require("QuotaExceeded")
-            case "Store", write:
-                self.sim.run(put(self.node, f"{PREFIX}{write}"))
-            case "End", write:
-                self._requests[write].run_to("done")
-            case "Delete", write:
-                del self.heads[f"{PREFIX}{write}"]
-            case ("BeginList",):
-                self._list = Process(self.sim, self._quotas.usage(self._bucket, fresh=True)).run_to(f"list {PREFIX}")
-                self._certain = dict(self.heads)
-            case "EndList", count:
-                self._list.step("list", Listing(sorted((self._certain | self.heads).items())[:count], None))
-                self._list.require("done")
+    def Reserve(self, write: int) -> None:
+        self._requests[write] = Process(self.sim, self._request(write)).run_to("respond")
 
-    def state(self) -> object:
+    def Refuse(self, write: int) -> None:
+        request = Process(self.sim, self._request(write)).run_to("waiting")
+        request.wait(WAIT_S)
+        request.require("QuotaExceeded")
+
+    def Store(self, write: int) -> None:
+        self.sim.run(put(self.node, f"{PREFIX}{write}"))
+
+    def End(self, write: int) -> None:
+        self._requests[write].run_to("done")
+
+    def Delete(self, write: int) -> None:
+        del self.heads[f"{PREFIX}{write}"]
+
+    def BeginList(self) -> None:
+        self._list = Process(self.sim, self._quotas.usage(self._bucket, fresh=True)).run_to(f"list {PREFIX}")
+        self._certain = dict(self.heads)
+
+    def EndList(self, count: int) -> None:
+        self._list.step("list", Listing(sorted((self._certain | self.heads).items())[:count], None))
+        self._list.require("done")
+
+    def state(self) -> dict[str, object]:
         ledger = self._quotas._ledger(self._bucket)
         return {
             "measured": ledger.usage.versions,

@@ -9,7 +9,6 @@ from impl.base.model import NULL_VERSION, Head, version_id_of, version_path
 from impl.origin.exclusive.versions.order import ShipmentOrder
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import Adapter
-from tracegen.amberio.targets.behaviours.walks import Action
 
 PATH: Final = "bucket/key"
 NOTHING: Final = 0
@@ -34,23 +33,29 @@ class RecordsAdapter(Adapter):
         stand_in: Any = self
         self._order = ShipmentOrder(stand_in, stand_in, stand_in, stand_in, self._flush_all)
 
-    def take(self, action: Action) -> None:
-        match action:
-            case "Write", version:
-                self._written = version
-                self._versions.add(version)
-            case "Remove", version:
-                self._versions.remove(version)
-            case "ShipBody", version:
-                self._bodies.add(version)
-            case "Arrive", version:
-                self._records.add(version)
-            case "DeleteRecord", version:
-                self._records.remove(version)
-            case ("ShipObject",):
-                self._object = max(self._versions, default=NOTHING)
+    def Write(self, version: int) -> None:
+        self._written = version
+        self._versions.add(version)
 
-    def state(self) -> object:
+    def Remove(self, version: int) -> None:
+        self._versions.remove(version)
+
+    def ShipBody(self, version: int) -> None:
+        self._bodies.add(version)
+
+    def ShipRecord(self, version: int) -> None:
+        """Do nothing, because a record has no effect until it arrives."""
+
+    def Arrive(self, version: int) -> None:
+        self._records.add(version)
+
+    def DeleteRecord(self, version: int) -> None:
+        self._records.remove(version)
+
+    def ShipObject(self) -> None:
+        self._object = max(self._versions, default=NOTHING)
+
+    def state(self) -> dict[str, object]:
         return self.sim.run(self._waiting())
 
     async def head(self, path: str) -> Head:

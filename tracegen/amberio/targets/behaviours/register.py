@@ -30,9 +30,9 @@ from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.cluster.sim.vfs import SimDisk
 from tracegen.amberio.targets.behaviours.adapter import (
     REPLICAS,
+    Action,
     Adapter,
 )
-from tracegen.amberio.targets.behaviours.walks import Action
 
 PATH: Final = "walked"
 BASE: Final = 4
@@ -63,12 +63,12 @@ class RegisterAdapter(Adapter):
         self._proposed: dict[Ballot, tuple[Head | None, Ballot]] = {}
         self._reports: dict[int, dict[tuple[str, Ballot], State]] = {}
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         self.sim.run(self._take(action[0], action[1:]))
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         registers = (self.sim.run(store.registers.read(PATH)) for store in self.stores.values())
-        return tuple((_ordinal(each.promised), _ordinal(each.accepted), _flat(each)) for each in registers)
+        return {"state": tuple((_ordinal(each.promised), _ordinal(each.accepted), _flat(each)) for each in registers)}
 
     def close(self) -> None:
         super().close()

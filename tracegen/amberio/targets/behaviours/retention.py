@@ -8,8 +8,7 @@ from impl.protocol.change import apply
 from impl.protocol.operations import Amend, Condition, Delete, Mark, Put, Write
 from impl.protocol.retention import Clearance, ObjectLock, lock_of, quorum_time, with_lock
 from tracegen.amberio.cluster.sim.simulation import Simulation
-from tracegen.amberio.targets.behaviours.adapter import Adapter
-from tracegen.amberio.targets.behaviours.walks import Action
+from tracegen.amberio.targets.behaviours.adapter import Action, Adapter
 
 
 class RetentionAdapter(Adapter):
@@ -25,7 +24,7 @@ class RetentionAdapter(Adapter):
         self._selected = 0
         self._head = _changed(Put(self.random.token(), attributes=_attributes(lock), etag="e", body=b""), None)
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         match action:
             case "Hear", node, time_ms:
                 self._clocks_ms[node - 1] = time_ms
@@ -38,7 +37,7 @@ class RetentionAdapter(Adapter):
             case ("Expire" | "ExpireInVain",):
                 self._write(Delete, "rule", condition=Condition("generation_is", generation=self._selected))
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         lock = lock_of(self._head.attributes)
         shown = {"mode": lock.mode or "none", "until": lock.until_ms, "hold": lock.hold == "ON"}
         return {"exists": not self._head.deleted, "lock": shown, "time": self._time_ms()}

@@ -1,11 +1,12 @@
 """The target `behaviours`, which replays TLC's behaviours on the server's code. Each spec is one scenario."""
 
-from collections.abc import Mapping, Sequence
-from contextlib import closing
+import itertools
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
 from typing import Final
 
-from impl.base.errors import AmberioError
-from tracegen.amberio.cluster.scripting import BrokenPromise
+from checker.behaviours import Behaviours, SpecStep, drive
+from checker.errors import CannotCheck
 from tracegen.amberio.cluster.sim.simulation import simulation
 from tracegen.amberio.targets.behaviours import (
     access,
@@ -26,7 +27,7 @@ from tracegen.amberio.targets.behaviours import (
     versions,
 )
 from tracegen.amberio.targets.behaviours.adapter import Adapter, require_equal
-from tracegen.amberio.targets.behaviours.walks import Behaviour, step_names, walk
+from tracegen.amberio.targets.behaviours.walks import walk
 from tracegen.amberio.targets.case import Case, RunResult, TargetScenario
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
@@ -72,32 +73,29 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         HarnessError: TLC failed, or the behaviours never take one of the spec's steps.
     """
     spec = str(case.scenario)
-    behaviours = walk(spec, BEHAVIOURS_OF.get(spec, BEHAVIOURS), case.seed)
-    return RunResult.of(
-        mismatches(spec, behaviours), {"behaviours": len(behaviours), "steps": sum(map(len, behaviours))}
-    )
+    try:
+        behaviours = walk(spec, BEHAVIOURS_OF.get(spec, BEHAVIOURS), case.seed)
+        found = mismatches(spec, behaviours)
+    except CannotCheck as error:
+        raise HarnessError(str(error)) from None
+    return RunResult.of(found, {"behaviours": len(behaviours.all), "steps": sum(map(len, behaviours.all))})
 
 
-def mismatches(spec: str, behaviours: Sequence[Behaviour]) -> list[str]:
-    """Replay behaviours on the code, and describe the first difference from the spec in each one that has any.
+def mismatches(spec: str, behaviours: Behaviours) -> list[str]:
+    """Replay behaviours on the code, and describe the shortest one after which it differs from the spec, if any.
 
     Raises:
-        HarnessError: None of the behaviours takes one of the spec's steps, which would leave that step untested.
+        CannotCheck: The adapter does not fit the spec, or a step or a part of the state went untested.
     """
-    if missing := step_names(spec) - {step.action[0] for steps in behaviours for step in steps}:
-        raise HarnessError(f"no behaviour of `{spec}` takes these steps: {', '.join(sorted(missing))}")
-    return [found for number, steps in enumerate(behaviours, start=1) if (found := _follow(spec, number, steps))]
+    seeds = itertools.count(1)
 
+    @contextmanager
+    def driver(*, step: SpecStep) -> Iterator[Adapter]:
+        with simulation(next(seeds)) as sim, closing(ADAPTERS[spec](sim, *step.arguments)) as adapter:
+            yield adapter
+            require_equal("uncaught errors", sim.loop.errors, [])
 
-def _follow(spec: str, number: int, steps: Behaviour) -> str:
-    with simulation(number) as sim, closing(ADAPTERS[spec](sim, *steps[0].action[1:])) as adapter:
-        for level, (action, after) in enumerate(steps):
-            try:
-                if level:
-                    adapter.take(action)
-                require_equal("state", adapter.state(), after)
-                require_equal("uncaught errors", sim.loop.errors, [])
-            except (BrokenPromise, AmberioError) as mismatch:
-                before = ", ".join(str(step.action) for step in steps[1:level])
-                return f"behaviour {number}, step {level}, {action}: {mismatch}\nafter {before}"
-    return ""
+    report = drive(behaviours, driver)
+    if report.difference is None and any(report.gaps()):
+        raise CannotCheck(str(report))
+    return [str(report)] if report.difference else []

@@ -13,7 +13,6 @@ from impl.components.volumes.log.runs import BlockRun
 from impl.components.volumes.operations import Operations
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import Adapter, Process
-from tracegen.amberio.targets.behaviours.walks import Action
 
 VOLUME: Final = "volume"
 LAYOUT: Final = VolumeLayout(extent_bytes=SECTOR_BYTES, chunk_bytes=SECTOR_BYTES, fanout=64, height=1)
@@ -40,37 +39,45 @@ class SharingAdapter(Adapter):
         sim.run(self._journal.load())
         sim.run(self._append(EMPTY))
 
-    def take(self, action: Action) -> None:
-        match action:
-            case "Store", number:
-                self._stored = self.sim.run(self._journal.tree.objects.pack(number + 1, [_sector(number, CONTENT)]))
-                self._note_maker(WRITER)
-            case "Checkpoint", dropped:
-                self.sim.run(self._checkpoint(dropped))
-            case ("SnapshotBegins",):
-                self._snapshot = Process(self.sim, self._operations().snapshot(VOLUME, self._backing.new_id()))
-                self._snapshot.step("read catalog")
-            case "SnapshotFolds", revision:
-                self._snapshot.step("read journal")
-                self._note_maker(revision)
-            case ("SnapshotCommits",):
-                self._snapshot.step("write catalog")
-                self._snapshot.require("done")
-            case ("SnapshotConflicts",):
-                self._snapshot.run_to("read catalog").step("read catalog")
-            case ("SnapshotsAreDeleted",):
-                self.sim.run(self._catalog().change(_delete_snapshots))
-            case ("List",):
-                self._collector = Process(self.sim, VolumeCollector(self._catalog()).collect())
-            case ("MarkSnapshots",):
-                self._collector.run_to("read catalog").step("read catalog")
-            case ("MarkVolume",):
-                self._collector.run_to("write catalog")
-            case ("Condemn",):
-                self._collector.step("write catalog")
-                self._collector.require("done")
+    def Store(self, number: int) -> None:
+        self._stored = self.sim.run(self._journal.tree.objects.pack(number + 1, [_sector(number, CONTENT)]))
+        self._note_maker(WRITER)
 
-    def state(self) -> object:
+    def Checkpoint(self, dropped: set[int]) -> None:
+        self.sim.run(self._checkpoint(dropped))
+
+    def SnapshotBegins(self) -> None:
+        self._snapshot = Process(self.sim, self._operations().snapshot(VOLUME, self._backing.new_id()))
+        self._snapshot.step("read catalog")
+
+    def SnapshotFolds(self, revision: int) -> None:
+        self._snapshot.step("read journal")
+        self._note_maker(revision)
+
+    def SnapshotCommits(self) -> None:
+        self._snapshot.step("write catalog")
+        self._snapshot.require("done")
+
+    def SnapshotConflicts(self) -> None:
+        self._snapshot.run_to("read catalog").step("read catalog")
+
+    def SnapshotsAreDeleted(self) -> None:
+        self.sim.run(self._catalog().change(_delete_snapshots))
+
+    def List(self) -> None:
+        self._collector = Process(self.sim, VolumeCollector(self._catalog()).collect())
+
+    def MarkSnapshots(self) -> None:
+        self._collector.run_to("read catalog").step("read catalog")
+
+    def MarkVolume(self) -> None:
+        self._collector.run_to("write catalog")
+
+    def Condemn(self) -> None:
+        self._collector.step("write catalog")
+        self._collector.require("done")
+
+    def state(self) -> dict[str, object]:
         return {
             "objects": {(origin_of(name).seq - 1, self._makers.get(name)) for name in self._extents()},
             "revision": self._store.registers[VOLUME_CATALOG].tag - 1,

@@ -16,8 +16,7 @@ from impl.protocol.events import Operation
 from impl.protocol.operations import Amend, Change, Delete, Put, Write
 from impl.protocol.versions import Load, stamp_in
 from tracegen.amberio.cluster.sim.simulation import Simulation
-from tracegen.amberio.targets.behaviours.adapter import Adapter, SteppedNode, require_equal
-from tracegen.amberio.targets.behaviours.walks import Action
+from tracegen.amberio.targets.behaviours.adapter import Action, Adapter, SteppedNode, require_equal
 
 PATH = "bucket/key"
 
@@ -37,11 +36,11 @@ class VersionsAdapter(Adapter):
         self._flushes: dict[int, tuple[Head, Pending]] = {}
         self._load: Load | None = None
 
-    def take(self, action: Action) -> None:
+    def take_action(self, action: Action) -> None:
         with suppress(NoQuorum):
             self.sim.run(self._take(action, self.heads[PATH]))
 
-    def state(self) -> object:
+    def state(self) -> dict[str, object]:
         index = (head := self.heads[PATH]).index or VersionIndex(0, 0, 0, 0, ())
         stamps = {version_id_of(path): stamp_in(each) for path, each in self.heads.items() if path != PATH}
         return {

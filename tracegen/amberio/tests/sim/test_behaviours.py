@@ -1,15 +1,16 @@
 """From spec to code: the server's own code follows behaviours that TLC generates."""
 
 import re
-from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 
+from checker.behaviours import Behaviours
+from checker.errors import CannotCheck
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.mutants.process import call_with
 from tracegen.amberio.targets.behaviours.run import ADAPTERS, BEHAVIOURS, BEHAVIOURS_OF, mismatches
-from tracegen.amberio.targets.behaviours.walks import Behaviour, WalkStep, module_of, read, step_names, walk
-from tracegen.core.errors import HarnessError
+from tracegen.amberio.targets.behaviours.walks import module_of, step_names, walk
 
 pytestmark = pytest.mark.gate
 
@@ -19,11 +20,11 @@ LEFT_OUT = {"membership": {"Collect"}, "records": {"Acknowledge", "DeleteBody", 
 
 
 @pytest.fixture(scope="module")
-def behaviours(is_small: bool) -> Sequence[Behaviour]:
+def behaviours(is_small: bool) -> Behaviours:
     return walk("register", 30 if is_small else BEHAVIOURS_OF["register"], 1)
 
 
-def test_the_protocol_follows_every_behaviour_of_its_spec(behaviours: Sequence[Behaviour]) -> None:
+def test_the_protocol_follows_every_behaviour_of_its_spec(behaviours: Behaviours) -> None:
     assert mismatches("register", behaviours) == []
 
 
@@ -45,9 +46,9 @@ def test_each_service_has_a_mutant_that_its_behaviours_catch() -> None:
     assert {catalogue.find(name).targets["behaviours"] for name in catalogue.names("behaviours")} >= set(SERVICES)
 
 
-def test_behaviours_that_leave_out_a_step_do_not_pass() -> None:
-    with pytest.raises(HarnessError, match="Acknowledge, Adopt"):
-        mismatches("register", [[WalkStep(("Init",), ())]])
+def test_behaviours_that_leave_out_a_step_do_not_pass(behaviours: Behaviours) -> None:
+    with pytest.raises(CannotCheck, match="Acknowledge, Adopt"):
+        mismatches("register", replace(behaviours, all=[behaviours.all[0][:2]]))
 
 
 @pytest.mark.deep
@@ -64,12 +65,5 @@ def test_behaviours_that_leave_out_a_step_do_not_pass() -> None:
         "null-version-kept",
     ],
 )
-def test_a_mutant_diverges_from_the_behaviours_of_the_spec(behaviours: Sequence[Behaviour], mutant: str) -> None:
+def test_a_mutant_diverges_from_the_behaviours_of_the_spec(behaviours: Behaviours, mutant: str) -> None:
     assert call_with([mutant], mismatches, "register", behaviours) != []
-
-
-def test_a_state_that_tlc_prints_twice_is_one_step() -> None:
-    def line(level: int) -> str:
-        return f'"<<\\"step\\", {level}, <<\\"Init\\">>, <<<<0, 0, <<0, FALSE, 0, <<>>, <<>>>>>>>>>>"'
-
-    assert [len(behaviour) for behaviour in read([line(1), line(1), line(2), line(2), line(1)])] == [2, 1]
