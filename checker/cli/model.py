@@ -12,6 +12,8 @@ import typer
 from rich.console import Console
 
 from checker import resources
+from checker.behaviours import Behaviours, simulation
+from checker.behaviours.itf import write_itf
 from checker.cli.options import AsJson, Libraries, Strict, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
 from checker.modelcheck import standalone
@@ -28,7 +30,7 @@ from checker.modelcheck.model import (
 from checker.modelcheck.results import LongRunRecorder
 from checker.progress import Progress
 from checker.report.counterexample import as_html
-from checker.scope import Scope
+from checker.scope import PROVISIONAL, Scope
 from checker.terminal import Terminal, echo_json
 from checker.tla import counterexample, tlc
 from checker.untrusted import replace_file
@@ -67,6 +69,22 @@ def model_command(
     record: Annotated[
         bool, typer.Option("--record", help="Record each long model that holds in long-runs.csv and RESULTS.md.")
     ] = False,
+    itf: Annotated[
+        Path | None,
+        typer.Option(metavar="DIR", help="Write random behaviours of MODULE here as ITF files, and skip the search."),
+    ] = None,
+    count: Annotated[
+        int, typer.Option("--behaviours", metavar="N", min=1, help="With --itf, write this many behaviours.")
+    ] = simulation.COUNT,
+    steps: Annotated[
+        int, typer.Option(metavar="N", min=1, help="With --itf, end each behaviour after this many steps.")
+    ] = simulation.STEPS,
+    seed: Annotated[
+        int, typer.Option(metavar="N", help="With --itf, draw the behaviours with this seed.")
+    ] = simulation.SEED,
+    has_plain_picks: Annotated[
+        bool, typer.Option("--plain-picks", help="With --itf, write the arguments of actions as a map, for itf-py.")
+    ] = False,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,
     is_strict: Strict = False,
@@ -77,8 +95,31 @@ def model_command(
 
     Example: checker model Lock.tla --config Small.cfg
              checker model --deep
+             checker model Lock.tla --itf behaviours
     """
     console = Terminal(stderr=as_json, markup=False)
+    if itf is not None:
+        if module is None or translate or deep or only or record:
+            raise CannotCheck(
+                "--itf needs a module, and cannot be combined with --translate, --deep, --only or --record"
+            )
+        with Progress("simulating", module.stem):
+            behaviours = simulation.simulate(
+                module,
+                config,
+                count=count,
+                steps=steps,
+                seed=seed,
+                libraries=library or (),
+                timeout_s=timeout_s,
+                tlc_jar=tlc_jar,
+            )
+        _show_export(console, behaviours, write_itf(behaviours, itf, has_plain_picks=has_plain_picks), as_json)
+        raise typer.Exit(2 if is_strict and behaviours.is_provisional else 0)
+    if has_plain_picks or (count, steps, seed) != (simulation.COUNT, simulation.STEPS, simulation.SEED):
+        raise CannotCheck(
+            "--behaviours, --steps, --seed and --plain-picks need --itf: checker model Lock.tla --itf DIR"
+        )
     if module is None and (config or library or translate):
         raise CannotCheck("--config, --library and --translate need a module: checker model Lock.tla --config Lock.cfg")
     if module is not None and record:
@@ -97,6 +138,22 @@ def model_command(
     else:
         _summarize(console, report, is_standalone=module is not None)
     raise typer.Exit(report.scope.exit_code(report.exit_code, is_strict))
+
+
+def _show_export(console: Console, behaviours: Behaviours, files: Sequence[Path], as_json: bool) -> None:
+    console.print(f"wrote {behaviours} to {files[0].parent}")
+    if behaviours.never_taken:
+        console.print(f"actions that were never taken: {', '.join(behaviours.never_taken)}")
+    if behaviours.is_provisional:
+        console.print(PROVISIONAL)
+    if as_json:
+        echo_json(
+            {
+                "files": list(map(str, files)),
+                "never_taken": behaviours.never_taken,
+                "is_provisional": behaviours.is_provisional,
+            }
+        )
 
 
 def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[BoundedModel], list[SpecMutant]]:
