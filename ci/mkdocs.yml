@@ -50,6 +50,7 @@ nav:
           - Test a block device: verify/block-devices.md
           - Test Amberio under faults: verify/tracegen.md
           - Check from your test suite: verify/pytest.md
+          - Drive your code from a spec: verify/behaviours.md
           - Gate merges: verify/gating.md
       - Cache and protect data:
           - Cache a cloud bucket: operate/cache.md
