@@ -173,7 +173,7 @@ class SpecMutantResult(msgspec.Struct, frozen=True):
 
 def find_models(spec: str, directory: Path) -> list[BoundedModel]:
     """Return the bounded models in a spec's folder, quickest first. Raises CannotCheck if there are none."""
-    wanted = spec.replace("_", "").lower() + "mc"
+    wanted = spec.replace("_", "").replace("-", "").lower() + "mc"
     configs = [path for path in directory.rglob("*MC.*.cfg") if path.name.partition(".")[0].lower() == wanted]
     if not configs:
         raise CannotCheck(
