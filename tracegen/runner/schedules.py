@@ -30,7 +30,16 @@ from tracegen.faults.inject import PluginFault, inject
 from tracegen.faults.membership import MembershipChange
 from tracegen.faults.overlap import may_overlap
 from tracegen.faults.registry import declaration, may_follow_up, preset_of
-from tracegen.faults.schedule import PlannedFault, armed_early, as_injected, draw_spec, minority, plan, targets
+from tracegen.faults.schedule import (
+    FOR_S_MIN,
+    PlannedFault,
+    armed_early,
+    as_injected,
+    draw_spec,
+    minority,
+    plan,
+    targets,
+)
 from tracegen.faults.timetable import ElasticTimetable, Timetable
 from tracegen.faults.triggers import LiveTriggers
 from tracegen.faults.watcher import EventWatcher
@@ -41,6 +50,11 @@ ATTEMPTS: Final = 4
 OVERLAP_DRAWS: Final = 50
 """The maximum number of faults that one turn draws in search of some that may overlap."""
 FOLLOW_UPS_MAX: Final = 3
+FURTHER_SHARES: Final = (0.25, 0.25, 0.5, 1.0)
+"""The durations from which an overlapping fault or a follow-up draws its own, as shares of the usual one.
+
+A short fault within a long one lets the cluster change twice while one node or its messages stand still.
+"""
 COORDINATOR_TIMEOUT_S: Final = 1.0
 POLL_S: Final = 0.02
 NO_TARGET: Final = "the nodes whose files may be damaged ({}) are out of service; give this fault a run of its own"
@@ -328,7 +342,8 @@ class RotatingSchedule(Schedule):
 
     def _follow_up(self, kind: str, event: WatchedEvent, seed: str) -> PlannedFault:
         self._count += 1
-        spec = draw_spec(kind, random.Random(seed), self._rotation.for_s)
+        rng = random.Random(seed)
+        spec = draw_spec(kind, rng, max(FOR_S_MIN, rng.choice(FURTHER_SHARES) * self._rotation.for_s))
         spec = dataclasses.replace(spec, when=event.kind, follows_up=True)
         return PlannedFault(f"{kind}-{self._count}", spec, (event.node,), (), 0.0, spec.for_s, seed)
 
@@ -373,10 +388,11 @@ class RotatingSchedule(Schedule):
         """
         leader, own = None, self._system.own_faults()
         with suppress(HarnessError):  # it has none, or there is an election
-            if kind not in own and self._turns_of[kind] % 2 == 1:
+            if kind not in own:
                 leader = await self._system.coordinator(self._scenario, self._cluster, COORDINATOR_TIMEOUT_S)
         seed = f"{self._scenario.seed}/fault/{self._count + 1}"
-        if (first := self._draw(kind, self._count + 1, seed, leader)) is None:
+        hits_leader = (self._turns_of[kind] + self._scenario.seed) % 2 == 0  # a short run has few turns of each kind
+        if (first := self._draw(kind, self._count + 1, seed, leader if hits_leader else None)) is None:
             if kind in self._ineffective:
                 self._ineffective[kind] = NO_TARGET.format(", ".join(self._damageable))
             return []
@@ -387,20 +403,23 @@ class RotatingSchedule(Schedule):
             if len(drawn) == size:
                 break
             other = rng.choice(built_in)
-            fault = self._draw(other, self._count + len(drawn) + 1, f"{seed}/overlap/{attempt}", None)
+            aim = None if any(leader in each.nodes for _, each in drawn) else leader
+            number, share = self._count + len(drawn) + 1, rng.choice(FURTHER_SHARES)
+            fault = self._draw(other, number, f"{seed}/overlap/{attempt}", aim, share)
             if fault and may_overlap([*(each for _, each in drawn), fault], self._cluster.nodes):
                 start_s = rng.uniform(0.0, self._rotation.for_s / 2)
                 drawn.append((other, dataclasses.replace(fault, start_s=start_s, end_s=start_s + fault.spec.for_s)))
         self._count += len(drawn)
         return drawn
 
-    def _draw(self, kind: str, number: int, seed: str, leader: str | None) -> PlannedFault | None:
+    def _draw(self, kind: str, number: int, seed: str, leader: str | None, share: float = 1.0) -> PlannedFault | None:
         """Plan one injection with random parameters, or return None if it has no possible target.
 
-        A fault for a single node is aimed at `leader`, if that is given and may be hit.
+        A fault for a single node is aimed at `leader`, if that is given and may be hit. It lasts for about this
+        `share` of the usual time.
         """
         rng, is_own = random.Random(seed), kind in self._system.own_faults()
-        for_s, able = self._rotation.for_s, self._candidates(kind)
+        for_s, able = max(FOR_S_MIN, share * self._rotation.for_s), self._candidates(kind)
         spec = FaultSpec(kind, 0.0, for_s) if is_own else draw_spec(kind, rng, for_s, self._rotation.files)
         if not able:
             return None

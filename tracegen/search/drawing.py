@@ -22,7 +22,7 @@ from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Rotation, Scenario
 from tracegen.core.system import System
-from tracegen.faults.registry import declaration, may_follow_up
+from tracegen.faults.registry import OF_LINKS, PRESETS, declaration, may_follow_up
 from tracegen.faults.schedule import FOR_S_MIN
 from tracegen.runner.backends import check_backend, check_presets, default_backend
 from tracegen.runner.scenario_file import to_toml
@@ -36,6 +36,8 @@ RUN_S: Final = 15.0
 KINDS: Final = (1, 2, 2, 3, 3)
 """The numbers from which a run draws how many kinds of fault it has."""
 OVERLAP: Final = 2
+IN_TURN_SHARE: Final = 0.2
+"""The share of runs in which faults do not overlap, except for follow-ups."""
 FAULT_FACTORS: Final = (0.5, 1.0, 1.0, 1.5)
 """The factors from which a run draws how much longer than usual its faults last."""
 TRIGGERED_SHARE: Final = 0.7
@@ -99,7 +101,7 @@ class DrawnScenarios(Strategy):
             duration_s=RUN_S if space.seconds is None else space.seconds,
             fault_s=max(FOR_S_MIN, (space.fault_seconds or Rotation.for_s) * rng.choice(FAULT_FACTORS)),
             files=space.files if space.files and damages_files else "",
-            overlap=rng.randint(1, space.overlap or OVERLAP),
+            overlap=1 if rng.random() < IN_TURN_SHARE else space.overlap or OVERLAP,
             when=[kind for kind in events if rng.random() < EVENT_SHARE],
             workload=rng.choice(workloads or [""]),
         )
@@ -152,10 +154,15 @@ def _few_faults(kinds: Sequence[str], seed: int, rng: random.Random) -> list[str
     if not kinds:
         return []
     chosen, size = [kinds[seed % len(kinds)]], rng.choice(KINDS)
-    for kind in rng.sample(kinds, len(kinds)):
+    # faults of links cannot overlap with each other, so those of nodes are preferred as partners
+    for kind in sorted(kinds, key=lambda each: rng.random() * (3 if _is_of_links(each) else 1)):
         if len(chosen) < size and kind not in chosen and can_share_a_run([*chosen, kind]):
             chosen.append(kind)
     return rng.sample(chosen, len(chosen))
+
+
+def _is_of_links(kind: str) -> bool:
+    return kind in PRESETS and PRESETS[kind].nemesis in OF_LINKS
 
 
 def can_share_a_run(kinds: Sequence[str]) -> bool:
