@@ -27,6 +27,7 @@ from checker.replay import replay
 from checker.tests.conftest import LockRun
 from integration.harness.dask_cluster import STOP_S, Farm, farm
 from integration.support.cluster import wait_until
+from integration.support.packages import ROOT
 
 pytestmark = pytest.mark.deep
 
@@ -242,3 +243,11 @@ def test_local_only_options_are_refused_with_a_cluster(lock: LockRun, tmp_path: 
     arguments = ["verify", str(lock.write()), "--manifest", str(lock.manifest), "--tlc-jar", str(tmp_path / "a.jar")]
     check = CliRunner().invoke(checker.cli.main.app, [*arguments, "--cluster", "tcp://127.0.0.1:1"])
     assert check.exit_code == 2 and "--tlc-jar is a file of this machine" in check.stdout
+
+
+def test_a_search_of_a_plugin_brings_its_findings_back(two_workers: Farm, tmp_path: Path) -> None:
+    system = (f"--system={ROOT}/tracegen/search/tests/flawed", "--set=bug=bad-service", "--set=manifest=manifest.toml")
+    short = ("--faults=kill", "--seconds=0", "--fault-seconds=0.1", "--seed=1", "--max-runs=2", f"--runs={tmp_path}")
+    result = CliRunner().invoke(tracegen.cli.main.app, ["search", *system, *short, f"--cluster={two_workers.address}"])
+    assert result.exit_code == 1 and "1 new finding in 2 of 2 runs" in result.stdout, result.output
+    assert len(list(tmp_path.glob("search-flawed-1/flawed-?/traces/n1.ndjson"))) == 2
