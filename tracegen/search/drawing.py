@@ -67,7 +67,6 @@ class DrawnScenarios(Strategy):
             chosen_generator(system, workload)
         self._system = system
         self._space = space
-        self._digest = plugin_digest(system)
         self._runs: dict[str, ScenarioRun] = {}
 
     def saved_jobs(self) -> Sequence[Job[Outcome]]:
@@ -136,11 +135,12 @@ class DrawnScenarios(Strategy):
         return shlex.join(words)
 
     def _job(self, name: str, scenario: Scenario) -> Job[Outcome]:
+        options = {**scenario.options, **self._space.options}
         run = self._runs[name] = ScenarioRun(
             name=name,
             plugin=self._system.source,
-            digest=self._digest,
-            options={**scenario.options, **self._space.options},
+            digest=plugin_digest(load(self._system.source, options)),
+            options=options,
             scenario=scenario,
             backend=self.backend,
             known=self._space.known,

@@ -39,7 +39,7 @@ class ScenarioRun:
     Attributes:
         name: The name of the run's directory.
         plugin: The plug-in's name or absolute path, which must be valid on the worker's machine.
-        digest: The result of `plugin_digest` when the search began.
+        digest: The result of `plugin_digest` on the machine of the search.
         needs_verdict: Whether to repeat a run that has tested too little. If false, such a run is only counted.
     """
 
@@ -57,7 +57,7 @@ class ScenarioRun:
         die_with_parent(signal.SIGTERM)  # so that the nodes are stopped even if the search is killed
         system = load(self.plugin, self.options)
         if plugin_digest(system) != self.digest:
-            raise HarnessError(f"the files in {system.folder} have changed during the search, or differ on a worker")
+            raise HarnessError(f"the files in {system.folder} differ on a worker; copy the plug-in to all workers")
         return system
 
     def execute(self, runs: Path) -> Outcome:
