@@ -10,7 +10,7 @@ NOT_RECOVERED: Final = "not-recovered"
 PROBLEM: Final = "problem"
 """The name of any other anomaly outside the traces and the history, such as a node that ends by itself."""
 GIST_CHARACTERS: Final = 60
-_VARYING: Final = re.compile(r"(?<!\w)b?'[^']*'|\"[^\"]*\"|\b\w*\d[\w.]*")
+_VARYING: Final = re.compile(r"(?<!\w)b?'[^']*'|\"[^\"]*\"|(?<!exit code )(?<!exit code -)\b\w*\d[\w.]*")
 
 
 class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -18,8 +18,9 @@ class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         action: The kind of the event that the spec has refused.
-        conjunct: The first false conjunct of that action in one line, or the name of the invariant, property or rule
-            that the event has violated. It is "" if the checker has not found it.
+        conjunct: The first false conjunct of that action in one line, after the calls that lead to it, as in
+            "IsCurrent(n, t): t = term[n]". If the event violates an invariant, a property or a rule, it is the name of
+            that. It is "" if the checker has not found it.
         anomaly: The kind of an anomaly that is not a refused event, such as "lost-write".
     """
 
@@ -34,7 +35,7 @@ class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
 def gist(message: str) -> str:
     """Return the beginning of a message without the parts that differ between runs: numbers, ids and quoted text.
 
-    For example, the gist of "n2 ended with exit code 3" is "_ ended with exit code _". The gist of a Python traceback
+    For example, the gist of "n2 ended with exit code 3" is "_ ended with exit code 3". The gist of a Python traceback
     is that of its last line.
     """
     lines = message.strip().splitlines() or [""]

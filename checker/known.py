@@ -57,10 +57,13 @@ class KnownFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return whether an anomaly is this finding, in a run with these faults.
 
         The entry's fault must have taken effect, and must have begun before the anomaly's last operation returned.
+        For a failure to recover, it must not be a fault after which the system has served and had further faults.
         """
         ends_us = (each.return_us for each in anomaly.witness if each.return_us is not None)
         seen_us = max(ends_us, default=math.inf)
-        earlier = (each for each in faults if each.took_effect and each.start_us <= seen_us)
+        earlier = [each for each in faults if each.took_effect and each.start_us <= seen_us]
+        last_end_us = max((each.end_us or math.inf for each in faults), default=0)
+        earlier = [each for each in earlier if (each.end_us or math.inf) >= min(anomaly.since_us, last_end_us)]
         has_fault = any(self.fault_kinds & {each.kind or each.name, each.preset} for each in earlier)
         return anomaly.identity == self.identity and (has_fault or not self.fault_kinds)
 

@@ -49,6 +49,7 @@ class Conjunct(msgspec.Struct, frozen=True):
         right: The value of the right side of a comparison, or "" for another condition.
         of: The operator that contains the condition, with its arguments.
         differences: Lines that say where the sides differ, if they are compound values.
+        calls: The TLA+ text of the operator calls that lead to the condition, from the outermost one.
     """
 
     text: str
@@ -57,6 +58,7 @@ class Conjunct(msgspec.Struct, frozen=True):
     right: str = ""
     of: str = ""
     differences: list[str] = []
+    calls: tuple[str, ...] = ()
 
 
 class ShownEvent(msgspec.Struct, frozen=True):
@@ -157,6 +159,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         script: Shell commands that repeat the operations of the witness.
         logs: The lines that each node logged around that time, by the node's name.
         finding: The schedule that causes the violation, if `tracegen app` has found it.
+        since_us: For "not-recovered", the last time on the history's clock at which the system was seen to serve.
     """
 
     name: str
@@ -167,14 +170,18 @@ class Anomaly(msgspec.Struct, frozen=True):
     script: tuple[str, ...] = ()
     logs: dict[str, tuple[LogLine, ...]] = {}
     finding: Finding | None = None
+    since_us: int = 0
 
     @property
     def identity(self) -> Identity:
         """The identity by which a search groups this anomaly, and by which a file of known findings names it."""
         if self.event is None:
-            return Identity(anomaly=f"{PROBLEM}: {gist(self.explanation)}" if self.name == PROBLEM else self.name)
-        false = next((each.text for each in self.event.conjuncts if each.holds is False), "")
-        return Identity(self.event.action, self.event.violated or " ".join(false.split()))
+            details = {PROBLEM: gist(self.explanation), NOT_RECOVERED: self.explanation.partition(" within ")[0]}
+            return Identity(anomaly=f"{self.name}: {details[self.name]}" if self.name in details else self.name)
+        false = next((each for each in self.event.conjuncts if each.holds is False), Conjunct("", False))
+        # two conjuncts may call the same operator
+        calls = (call for call in false.calls if call.partition("(")[0] != self.event.action)
+        return Identity(self.event.action, self.event.violated or " ".join(": ".join((*calls, false.text)).split()))
 
 
 class KnownAnomalies(msgspec.Struct, frozen=True):
@@ -437,17 +444,19 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         return next((check.model for check in self.checks if check.model), "")
 
 
-def run_check(problems: Iterable[str], reasons: Iterable[str] = ()) -> Check:
+def run_check(problems: Iterable[str], reasons: Iterable[str] = (), since_us: int = 0) -> Check:
     """Return the `Check` named "run", which reports on the execution of a run, apart from its traces and history.
 
     Args:
         problems: The errors that occurred during the run. Each becomes an anomaly, and refuses the run. The anomaly
             is named "not-recovered" if the message begins with that word and a colon, and otherwise "problem".
         reasons: The reasons why the run proves too little. If there are no problems, they make the check "unchecked".
+        since_us: The field of that name for the anomaly "not-recovered".
     """
     split = ((each, *each.partition(": ")) for each in problems)
     found = [
-        Anomaly(name, text) if name == NOT_RECOVERED else Anomaly(PROBLEM, whole) for whole, name, _, text in split
+        Anomaly(name, text, since_us=since_us) if name == NOT_RECOVERED else Anomaly(PROBLEM, whole)
+        for whole, name, _, text in split
     ]
     return Check(RUN, found, list(reasons))
 

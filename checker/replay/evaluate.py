@@ -77,6 +77,7 @@ class _Condition:
     right: str = ""
     left_shape: Shape | None = None
     right_shape: Shape | None = None
+    calls: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,7 +274,8 @@ class Explanation:
                 }
                 texts = list(map(self._printer.text, given))
                 self._calls.append(_Call(f"argument {len(self._calls)}", called, texts, inner_shapes))
-                yield from self._conditions(called, given, inner_shapes)
+                for inner in self._conditions(called, given, inner_shapes):
+                    yield replace(inner, calls=(self._source.text(conjunct), *inner.calls))
 
     def _condition(self, of: str, formula: Expression, closed: Expression, shapes: Shapes) -> _Condition:
         """Return the condition for a conjunct. `closed` is the conjunct with the operator's arguments substituted."""
@@ -380,6 +382,7 @@ class Explanation:
             right="" if right is None else self._words.show(right, condition.right_shape),
             of=self._applied(condition.of, values),
             differences=found,
+            calls=condition.calls,
         )
 
     def _applied(self, of: str, values: Mapping[str, str]) -> str:

@@ -11,6 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Literal, Protocol, cast
 
+import msgspec
+
 from checker.replay import obligations
 from checker.replay.driver import IN_NEXT, STEP
 from checker.replay.evaluate import EVENT, Evaluated, Explanation, is_event
@@ -55,7 +57,8 @@ class _Point:
     """A print statement in the instrumented copy of an action.
 
     Points are numbered in the order of the text. `scope` is the number of the point of the enclosing operator call.
-    `formula` is what may fail at the point, which for a choice is the tuple of its sets.
+    `formula` is what may fail at the point, which for a choice is the tuple of its sets. The point of a call
+    has the text of the `calls` that lead to it, including its own, but not the outermost.
     """
 
     role: Literal["call", "choice", "branch", "formula"]
@@ -63,6 +66,7 @@ class _Point:
     text: str = ""
     names: tuple[str, ...] = ()
     formula: Expression = ex.TRUE
+    calls: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +186,8 @@ class InstrumentedCopy:
             return None
         given = zip(called.parameters, call.operands, strict=True) if self._is_thorough else ()
         shown = [parameter for parameter, each in given if not is_event(each) and not each.is_action]
-        number = self._add(_Point("call", calls[-1], name, tuple(map(ex.spelling, shown))))
+        path = (*self.points[calls[-1]].calls, self.source.text(call)) if calls[-1] else ()
+        number = self._add(_Point("call", calls[-1], name, tuple(map(ex.spelling, shown)), calls=path))
         inner = self.source.printer.binding(called.parameters)
         body = self.formula(called.body, inner, (*calls, number))
         head = call_text(f"{MODULE}_{number}", (inner.scope[each] for each in called.parameters))
@@ -326,10 +331,11 @@ def _passed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt)
 
 def _failed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt) -> Conjunct:
     point = points[attempt.failed]
+    calls = points[point.scope].calls
     of = _applied(explanation, points, attempt, point.scope)
     if point.role == "choice":
-        return Conjunct(f"{point.text}, which is empty", False, of=of)
-    return explanation.false_conjunct(point.formula, attempt.sides, of)
+        return Conjunct(f"{point.text}, which is empty", False, of=of, calls=calls)
+    return msgspec.structs.replace(explanation.false_conjunct(point.formula, attempt.sides, of), calls=calls)
 
 
 def _applied(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt, call: int) -> str:

@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 from msgspec.structs import replace
 
 from checker.history.catalog import describe
+from checker.identity import NOT_RECOVERED
 from checker.operations import Fault, History, Operation, describe_outcomes
 from checker.replay.coverage import ALL
 from checker.report import sequence
@@ -153,6 +154,8 @@ def known_clause(known: Sequence[KnownAnomalies], events: int) -> str:
     text = f"{counted(len(known), 'known finding')} matched" if known else ""
     if any(each.identity.action for each in known):
         text += f", and left {sum(each.unchecked_events for each in known):,} of {counted(events, 'event')} unchecked"
+    if ended := sum(each.count for each in known if each.identity.anomaly.startswith(NOT_RECOVERED)):
+        text += f"; {counted(ended, 'run')} ended before all final reads"
     return text
 
 

@@ -12,6 +12,7 @@ from checker.known import KnownFinding, read_known, tolerating
 from checker.operations import Fault, Operation
 from checker.report import as_junit, as_text
 from checker.verdict import HISTORY, TRACE, Anomaly, Check, Conjunct, RefusedEvent, Verdict, run_check
+from checker.verify import Options, verify
 
 STALE_ACK = KnownFinding("issue 7", action="CountAck", conjunct="t = term[n]")
 LOST_WRITE = KnownFinding("issue 8", anomaly="lost-write", fault="power_cut_all")
@@ -61,6 +62,14 @@ def test_anomalies_that_a_check_has_only_counted_are_known_if_all_listed_ones_ar
     assert tolerating(lost(10, 100, count=9), [LOST_WRITE], [POWER_CUT]).checks[0].anomaly_counts == {"lost-write": 8}
 
 
+@pytest.mark.parametrize(("served_us", "status"), [(5, "accepted"), (25, "refused"), (45, "refused")])
+def test_a_fault_from_which_the_system_has_recovered_excuses_no_later_hang(served_us: int, status: str) -> None:
+    faults = [Fault(name="kill", start_us=10, end_us=20), Fault(name="pause", start_us=30, end_us=40)]
+    verdict = Verdict(checks=[run_check(["not-recovered: no write within 9 s"], since_us=served_us)])
+    entry = KnownFinding("issue 9", anomaly="not-recovered: no write", fault="kill")
+    assert tolerating(verdict, [entry], faults).status == status
+
+
 def test_a_known_finding_does_not_excuse_a_required_action() -> None:
     verdict = refused("CountAck", "t = term[n]").requiring(["Commit"])
     assert tolerating(verdict, [STALE_ACK], []).status == "unchecked"
@@ -69,7 +78,7 @@ def test_a_known_finding_does_not_excuse_a_required_action() -> None:
 def test_problems_that_differ_only_in_numbers_and_names_are_one_finding() -> None:
     check = run_check(["n1 lost 'a' after 3.5 s", "n2 lost 'bb' after 12 s", "n1 hangs", "not-recovered: no write"])
     identities = map(str, Verdict(checks=[check]).findings)
-    assert list(identities) == ["problem: _ lost _ after _ s", "problem: _ hangs", "not-recovered"]
+    assert list(identities) == ["problem: _ lost _ after _ s", "problem: _ hangs", "not-recovered: no write"]
 
 
 @pytest.mark.parametrize(
@@ -106,3 +115,18 @@ def test_the_traces_that_tlc_abandons_at_a_known_invariant_count_as_unchecked(
     result = CliRunner().invoke(app, ["verify", "log.ndjson", "--manifest=m.toml", "--known=known.toml", "--out=out"])
     assert result.exit_code == 0 and "left 6 of 8 events unchecked" in result.stdout, result.output
     assert "is a behaviour" not in result.stdout and "No new finding" in Path("out/report.html").read_text()
+
+
+@pytest.mark.gate
+def test_two_conjuncts_that_call_one_operator_are_two_findings(tmp_path: Path) -> None:
+    (tmp_path / "Pair.tla").write_text(
+        "---- MODULE Pair ----\nVARIABLE x\nInit == x = 0\nIsZero(v) == v = 0\n"
+        "Put(a, b) == IsZero(a) /\\ IsZero(b) /\\ x' = 1\nNext == \\E a, b \\in {0, 1} : Put(a, b)\n====\n"
+    )
+    (manifest := tmp_path / "m.toml").write_text(
+        'name = "pair"\nsplit_by = "key"\nlog = {}\nfields = { a = "value", b = "value" }\n'
+        'event.Put.action = "Put(e.a, e.b)"\nspec = { module = "Pair" }\n'
+    )
+    events = [{"event": "Put", "key": f"k{b}", "a": 1 - b, "b": b} for b in (0, 1)]
+    (log := tmp_path / "log.ndjson").write_text("".join(json.dumps(each) + "\n" for each in events))
+    assert [*map(str, verify(log, Options(manifest)).findings)] == ["Put: IsZero(a): v = 0", "Put: IsZero(b): v = 0"]

@@ -205,7 +205,7 @@ _RUN_TIMES: Final = f"sum by (le) (rate({series('tracegen_run_seconds_bucket')}[
 _SCENARIOS: Final = series("tracegen_scenario_runs_total")
 _HARNESS: Final = (
     _stat("Accepted runs", "none", "sum(" + series(_RUNS, 'result="accepted"') + ")"),
-    _stat("Failed runs", "none", "sum(" + series(_RUNS, 'result="failed"') + ")"),
+    _stat("Refused runs", "none", "sum(" + series(_RUNS, 'result="refused"') + ")"),
     _stat("Scenarios tried", "none", f"count(sum by (scenario) ({_SCENARIOS}))"),
     _stat("Since the last run", "s", f"time() - max({series('tracegen_last_run_time_seconds')})"),
     Panel("Runs in the last hour", "none", {"{{result}}": f"sum by (result) (increase({series(_RUNS)}[1h]))"}),

@@ -14,6 +14,7 @@ from multiprocessing import Pipe
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
+from tracegen.backends.spawning import kill_orphans
 from tracegen.core.errors import HarnessError
 
 END_S: Final = 10.0
@@ -77,6 +78,8 @@ class Child:
         except subprocess.TimeoutExpired:
             self._process.kill()
             code = self._process.wait(END_S)
+        if code:
+            kill_orphans(self._process.pid)
         return f"of {signal.Signals(-code).name}" if code < 0 else f"with exit code {code}"
 
 

@@ -10,6 +10,7 @@ import socket
 import sys
 from collections import deque
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final
 
@@ -19,6 +20,8 @@ from tracegen.core.host import without_credentials, without_proxies
 
 PORTS_BELOW_EPHEMERAL: Final = 12_000
 RESERVED_PORTS_MAX: Final = 256
+STARTED_BY: Final = "TRACEGEN_PID"
+"""The environment variable by which `kill_orphans` recognises the processes that `spawn` has started."""
 _PR_SET_PDEATHSIG: Final = 1
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _reservations: Final[deque[int]] = deque()  # file descriptors, oldest first
@@ -53,7 +56,7 @@ async def spawn(
             stdin=asyncio.subprocess.DEVNULL,
             stdout=log,
             stderr=log,
-            env={**without_proxies(without_credentials(os.environ)), **(variables or {})},
+            env={**without_proxies(without_credentials(os.environ)), **(variables or {}), STARTED_BY: str(os.getpid())},
             cwd=cwd,
             user=owner[0] if owner else None,
             group=owner[1] if owner else None,
@@ -72,6 +75,15 @@ def die_with_parent(number: signal.Signals = signal.SIGKILL) -> None:
     """
     if sys.platform == "linux":
         _LIBC.prctl(_PR_SET_PDEATHSIG, number)
+
+
+def kill_orphans(harness_pid: int) -> None:
+    """Kill the descendants of what a dead harness process has started. The kernel has killed only its own children."""
+    variable = f"{STARTED_BY}={harness_pid}".encode()
+    for pid in filter(str.isdecimal, (each.name for each in Path("/proc").iterdir())):
+        with suppress(OSError):  # it has ended, or belongs to another user
+            if variable in Path("/proc", pid, "environ").read_bytes().split(b"\0"):
+                os.kill(int(pid), signal.SIGKILL)
 
 
 def free_ports(count: int) -> list[int]:

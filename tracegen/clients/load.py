@@ -7,6 +7,7 @@ import random
 import secrets
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, cast
@@ -17,7 +18,7 @@ from checker.history import Operation
 from checker.report.summary import frequent_errors
 from tracegen.core.calling import CALL_S, call, describe, together
 from tracegen.core.cluster import PluginCluster
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError, NotRecovered, redacted
 from tracegen.core.recovery import RECOVERY_FACTOR, Recovery
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import Call, Client, ClientSession, Generator, Refused, System
@@ -32,6 +33,7 @@ USES_PER_KEY: Final = 60
 Keys are retired, so that values stay small and no later write hides the loss of an earlier one.
 """
 BACK_OFF_S: Final = 0.1
+NOTED_FAILURES: Final = 3
 STOP_S: Final = 10.0
 ERROR_CHARACTERS: Final = 300
 
@@ -49,10 +51,12 @@ class ClientWorkload(Workload):
         self.seed = scenario.seed
         self.context = context
         self.cluster = cast(PluginCluster, context.cluster)
-        self.working_nodes: set[str] = set()
-        """The nodes for whose clients some operation has succeeded."""
-        self.working_functions: set[str] = set()
-        """The functions that have succeeded at some node."""
+        self.node_served_us: dict[str, int] = {}
+        """The time of the last successful operation of each node's clients."""
+        self.function_served_us: dict[str, int] = {}
+        """The time at which each function last succeeded, at any node."""
+        self._last_failures: dict[str, Operation] = {}
+        self._last_invoke_us = 0
         self.operations: dict[int | str, Operation] = {}
         """All operations so far, by id. Each is entered with an unknown outcome before it is sent."""
         self.keys: dict[str, None] = {}
@@ -82,7 +86,30 @@ class ClientWorkload(Workload):
             clients.cancel()
 
     async def until_recovered(self) -> None:
-        await self.context.await_write(self.system.ready_s)
+        """Wait until a write has succeeded, and every other function that has worked and keeps failing."""
+        context, ready_s = self.context, self.system.ready_s
+        await context.repair(ready_s)
+        healed_us = context.recorder.clock.now_us()
+        try:
+            await context.await_write(ready_s)
+        except NotRecovered:
+            if self._last_invoke_us < healed_us:
+                raise HarnessError("all clients still wait for earlier responses; shorten their time-out") from None
+            raise
+        recovery = Recovery(ready_s, is_owed=True)
+        while context.owes_recovery and (failed := self._still_failing(healed_us)):
+            recovery.check(f"no {failed.function} succeeded", str(failed), self.function_served_us[failed.function])
+            await asyncio.sleep(POLL_S)
+        self.cluster.notes |= recovery.notes("the system")
+
+    def _still_failing(self, healed_us: int) -> Operation | None:
+        """Return a failure in the last `ready_s` of a function that succeeded before `healed_us`, but never since."""
+        recent_us = self.context.recorder.clock.now_us() - self.system.ready_s * 1e6
+        failures = (each for each in list(self._last_failures.values()) if (each.return_us or 0) > recent_us)
+        for each in failures:
+            if self.function_served_us.get(each.function, healed_us) < min(healed_us, each.return_us or 0):
+                return each
+        return None
 
     async def after_last_fault(self) -> None:
         await self.until_recovered()
@@ -119,6 +146,9 @@ class ClientWorkload(Workload):
             if self._is_closed:
                 raise HarnessError("the run is over")
             self.operations[operation.id] = operation
+            self._last_invoke_us = max(self._last_invoke_us, operation.invoke_us)
+            if operation.return_us is not None and operation.outcome != "ok":
+                self._last_failures[operation.function] = operation
             if operation.return_us is not None:
                 self.context.recorder.record(operation, is_write=is_write)
             elif operation.argument is not None:
@@ -134,6 +164,22 @@ class ClientWorkload(Workload):
                 count, example = next(iter(frequent_errors(own)), (len(own), "no error"))
                 lines.append(f"no {function} succeeded; {count} of {len(own)} ended with: {example}")
         return lines
+
+    def left_unchecked(self) -> list[str]:
+        """Return a note for each function that a node has served, but has only failed since the last recovery.
+
+        That is no finding, because a node that is no longer the leader may have to refuse writes.
+        """
+        operations = list(self.operations.values())
+        served = {(each.node, each.function) for each in operations if each.outcome == "ok"}
+        last = [each for each in operations if each.invoke_us > self.context.recovered_us[-1]]
+        stopped = served - {(each.node, each.function) for each in last if each.outcome == "ok"}
+        attempts = Counter((each.node, each.function) for each in last)
+        return [
+            f"{node} served no {function} after the last fault, although it did earlier"
+            for node, function in sorted(stopped)
+            if attempts[node, function] >= NOTED_FAILURES
+        ]
 
     def _steps(self, session: ClientSession) -> None:
         while not self.is_over:
@@ -188,8 +234,7 @@ class _Session:
         if ended.outcome == "unknown":
             self.disconnect()  # a late response must not be mistaken for that of the next operation
         if ended.outcome == "ok":
-            load.working_nodes.add(node)
-            load.working_functions.add(function)
+            load.node_served_us[node] = load.function_served_us[function] = self._now_us()
         else:
             time.sleep(BACK_OFF_S)
         return ended
@@ -197,12 +242,12 @@ class _Session:
     def insist(self, function: str, key: str = "", argument: Any = None, *, is_repeatable: bool = True) -> Operation:
         load, cluster = self._load, self._load.cluster
         node = cluster.nodes[self._number % len(cluster.nodes)]
-        has_worked = node in load.working_nodes - cluster.damaged and function in load.working_functions
+        has_worked = node in load.node_served_us and node not in cluster.damaged and function in load.function_served_us
         recovery = Recovery(load.system.ready_s, is_owed=has_worked and load.is_over and load.context.owes_recovery)
         while (ended := self.invoke(function, key, argument)).outcome != "ok":
             if ended.outcome == "unknown" and not is_repeatable:
                 raise HarnessError(f"{ended.node} fails although no fault is active: {ended}")
-            recovery.check(f"{node} served no {function}", str(ended))
+            recovery.check(f"a node served no {function}", f"{node}, {ended}", load.node_served_us.get(node, 0))
         cluster.notes |= recovery.notes(node)
         return ended
 

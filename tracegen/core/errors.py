@@ -7,7 +7,8 @@ from contextlib import contextmanager
 from typing import Final
 from urllib.parse import quote
 
-_SECRET_NAME: Final = re.compile("password|secret|token|api_?key", re.IGNORECASE)
+_SECRET_NAME: Final = re.compile("password|secret|token(?!s)|api_?key", re.IGNORECASE)
+MASK: Final = "***"
 _URL_PASSWORD: Final = re.compile(r"(://[^\s:/@]*:)(?!\d+/)[^\s]{1,200}@")
 _SETTING: Final = re.compile(r"\b((?:password|passwd|pwd)=)(?:'[^']*'|[^\s&;'\"]+)", re.IGNORECASE)
 
@@ -25,7 +26,14 @@ class NotReady(HarnessError):
 
 
 class NotRecovered(HarnessError):
-    """A system that served before its faults does not serve after them. The run ends early, and is refused."""
+    """A system that served before its faults does not serve after them. The run ends early, and is refused.
+
+    `since_us` is the last time, on the run's clock, at which the failing part of the system was seen to serve.
+    """
+
+    def __init__(self, message: str, since_us: int = 0) -> None:
+        super().__init__(message)
+        self.since_us = since_us
 
 
 class RunAborted(HarnessError):
@@ -71,5 +79,5 @@ def redacted(text: str, options: Mapping[str, str]) -> str:
     secrets = [str(value) for name, value in options.items() if value and _SECRET_NAME.search(name)]
     encoded = {form for each in secrets for form in (each, json.dumps(each)[1:-1], repr(each)[1:-1], quote(each, ""))}
     for secret in sorted(encoded, key=len, reverse=True):
-        text = text.replace(secret, "***")
+        text = text.replace(secret, MASK)
     return _SETTING.sub(r"\1***", _URL_PASSWORD.sub(r"\1***@", text))

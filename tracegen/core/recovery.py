@@ -23,8 +23,11 @@ class Recovery:
         self._is_owed = is_owed
         self._began_s = time.monotonic()
 
-    def check(self, symptom: str, evidence: str = "") -> None:
+    def check(self, symptom: str, evidence: str, since_us: int) -> None:
         """Raise an error if the time is up. `symptom` says what is wrong, such as "no write was acknowledged".
+
+        The symptom is part of the finding's identity, so names of nodes belong in the `evidence`. `since_us` is passed
+        to `NotRecovered`.
 
         Raises:
             NotRecovered: The recovery was owed.
@@ -36,7 +39,7 @@ class Recovery:
         ending = f": {evidence}" if evidence else ""
         if self._is_owed:
             waited = f"{limit_s:g} s ({RECOVERY_FACTOR} times ready_s)"
-            raise NotRecovered(f"{symptom} within {waited}, although all faults were healed{ending}")
+            raise NotRecovered(f"{symptom} within {waited}, although all faults were healed{ending}", since_us)
         raise HarnessError(f"{symptom} within {limit_s:g} s, although no fault was active{ending}")
 
     def notes(self, subject: str) -> dict[str, None]:

@@ -31,6 +31,8 @@ class RunContext:
     paths: RunPaths
     notify: Notify = lambda _: None
     faults: list[Fault] = field(default_factory=list)
+    recovered_us: list[int] = field(default_factory=lambda: [0])
+    """The start of the run, and each time at which `await_write` has seen the system serve."""
 
     @property
     def owes_recovery(self) -> bool:
@@ -57,7 +59,7 @@ class RunContext:
                 break
             except NotReady as error:
                 late |= cluster.unready
-                recovery.check("a node did not start", str(error))
+                recovery.check("a node did not start", str(error), self.recovered_us[-1])
                 await asyncio.sleep(ready_s / RESTARTS_PER_READY_S)
         for node in sorted(late):
             cluster.notes[f"{node} recovered late: a start failed, or took longer than ready_s"] = None
@@ -72,9 +74,11 @@ class RunContext:
         await self.repair(ready_s)
         before, recovery = self.recorder.writes_acknowledged, Recovery(ready_s, is_owed=self.owes_recovery)
         while self.recorder.writes_acknowledged == before:
-            recovery.check("no write was acknowledged", f"the last was {self.faults[-1].name}" if self.faults else "")
+            last = f"the last was {self.faults[-1].name}" if self.faults else ""
+            recovery.check("no write was acknowledged", last, self.recovered_us[-1])
             await self.repair(ready_s)
             await asyncio.sleep(POLL_S)
+        self.recovered_us.append(self.recorder.clock.now_us())
         if isinstance(self.cluster, PluginCluster):
             self.cluster.notes |= recovery.notes("writes")
 

@@ -52,7 +52,9 @@ async def check(
     if not report.manifest:  # or `checker verify` has read the report
         about = {**report.options, "system": report.system, "seed": str(report.seed)}
         notes = [*report.crashes, *report.unchecked]
-        verdict = verdict.extended(run_check(report.problems, report.inadequate), notes=notes, about=about)
+        verdict = verdict.extended(
+            run_check(report.problems, report.inadequate, report.served_until_us or 0), notes=notes, about=about
+        )
     stages = verdict.stages | {"total": round(time.monotonic() - start_s, 3)}
     checks = [with_logs(each, run_paths, report.epoch_ms_at_zero_us, options) for each in verdict.checks]
     setup = Setup(report.command, report.options, report.seed, report.versions)

@@ -37,6 +37,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
         clients: The number of each client's last operation.
         crashes: Messages about nodes that ended by themselves. They are problems only if `System.exits_cleanly` is
             true.
+        served_until_us: The last time at which a system that has not recovered was seen to serve.
         injected: The faults that took effect on real nodes, as entries of `[[faults]]` with their actual times and
             targets. A fault at a trace event keeps its trigger, and is moved to a slightly earlier time.
     """
@@ -71,6 +72,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     system: str = ""
     options: dict[str, str] = {}
     crashes: list[str] = []
+    served_until_us: int | None = None
     command: str = ""
     injected: list[dict[str, Any]] = []
 

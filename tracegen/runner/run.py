@@ -185,7 +185,7 @@ class _Execution:
         self._seconds: dict[str, float] = {}
         self._versions: dict[str, str] = {}
         self._load_from_us = 0
-        self._has_recovered = True
+        self._served_until_us: int | None = None
         self.aborted_by = ""
 
     async def all_stages(self) -> None:
@@ -210,7 +210,7 @@ class _Execution:
                     await self._finish()
             except NotRecovered as error:
                 self._problems.append(f"{NOT_RECOVERED}: {error}")
-                self._has_recovered = False
+                self._served_until_us = error.since_us
             except HarnessError as error:
                 self.aborted_by = str(error)
         for fault in self._context.faults:
@@ -275,7 +275,7 @@ class _Execution:
         unchecked = [line for workload in self._workloads for line in workload.left_unchecked()]
         unchecked += self._schedule.left_unchecked()
         unchecked += self._cluster.notes if isinstance(self._cluster, PluginCluster) else ()
-        if not self._has_recovered:  # the finding explains whatever else the run has not done
+        if self._served_until_us is not None:  # the finding explains whatever else the run has not done
             inadequate, unchecked = [], [ENDED_EARLY, *inadequate, *unchecked]
         report = RunReport(
             id=self._context.paths.root.name,
@@ -299,6 +299,7 @@ class _Execution:
             stages=self._seconds,
             load_from_us=self._load_from_us,
             stopped=self._stopped,
+            served_until_us=self._served_until_us,
             versions=self._versions | self._cluster.versions(),
             command=command_line(sys.argv, options),
             injected=list(map(fault_table, self._schedule.injected)),

@@ -161,11 +161,20 @@ class Schedule(ABC):
         if injected.took_effect and isinstance(context.cluster, PluginCluster):
             at_s = ((event.logged_us if event else injected.start_us) - self._from_us) / 1e6
             self._injected.append((as_injected(fault, at_s, injected.held_s), event))
-        if problem is not None and system.exits_cleanly:
+        if problem is not None and not self._may_recover_late():
+            if not system.exits_cleanly:
+                raise HarnessError(problem)
             self.problems.append(problem)
-        elif problem is not None and not (isinstance(context.cluster, PluginCluster) and context.cluster.unready):
-            raise HarnessError(problem)  # a node that is only not ready gets more time once all faults are healed
         return injected
+
+    def _may_recover_late(self) -> bool:
+        """Return whether some nodes are not ready, and get more time once all faults are healed.
+
+        A node that has promised to exit cleanly gets that time only while it still runs.
+        """
+        cluster = self._context.cluster
+        states = [cluster.state(node) for node in cluster.unready] if isinstance(cluster, PluginCluster) else []
+        return bool(states) and not (self._system.exits_cleanly and "gone" in states)
 
     async def _until_recovered(self) -> None:
         for workload in self._workloads:
@@ -208,7 +217,7 @@ class PlannedSchedule(Schedule):
     async def end_load(self) -> float:
         for _ in self._planned:
             await self._healed.acquire()
-        if self._is_real_time and self._planned and not self._system.exits_cleanly:
+        if self._may_recover_late():
             await self._context.repair(self._system.ready_s)
         for workload in self._workloads if self._planned else ():
             await workload.after_last_fault()

@@ -95,6 +95,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
     unmatched: list[Identity] = []
     errors: dict[str, RunGroup] = {}
     limits: dict[str, RunGroup] = {}
+    crashes: RunGroup = msgspec.field(default_factory=lambda: RunGroup(text="a node ended by itself"))
     faults: dict[str, int] = {}
     events: int = 0
     coverage: dict[str, dict[str, int]] = {}
@@ -126,6 +127,8 @@ class SearchReport(msgspec.Struct, kw_only=True):
             groups.append(finding := self._finding(known.example, known.reason))
             finding.unchecked_events += known.unchecked_events
             self.unmatched = [each for each in self.unmatched if each != known.identity]
+        if outcome.has_crash:
+            groups.append(self.crashes)
         if outcome.result == "unchecked":
             reason = "; ".join(verdict.reasons)
             groups.append(self.errors.setdefault(gist(reason), RunGroup(text=reason)))
@@ -244,6 +247,9 @@ class SearchReport(msgspec.Struct, kw_only=True):
             found[verdict.status],
             known_clause(verdict.known, self.events),
             f"{counted(inadequate, 'run')} tested too little to count" if inadequate else "",
+            f"{self.crashes.text} in {counted(self.crashes.runs, 'run')}, such as {self.crashes.kept[0]}"
+            if self.crashes.runs
+            else "",
             *verdict.reasons,
         )
         return self.scope.qualified(f"{heading(verdict)}: {'; '.join(filter(None, parts))}")

@@ -22,7 +22,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
 from tracegen.runner.checking import check
-from tracegen.runner.report import read_faults
+from tracegen.runner.report import read_faults, read_report
 from tracegen.runner.run import record, suite_of
 from tracegen.search.strategy import Outcome
 from tracegen.systems.loading import load
@@ -61,7 +61,7 @@ class ScenarioRun:
         return system
 
     def execute(self, runs: Path) -> Outcome:
-        """Make and check the run below `runs`, and return its outcome. An accepted run's directory is deleted.
+        """Make and check the run below `runs`, and return its outcome. An uneventful run's directory is deleted.
 
         Raises:
             HarnessError: The run could not be made, or was interrupted.
@@ -80,8 +80,11 @@ class ScenarioRun:
             notes.append(f"an attempt tested too little: {verdict.reasons[0]}")
         faults = Counter(each.preset or each.kind for each in read_faults(run_paths) if each.took_effect)
         may_be_inadequate = is_inadequate and not self.needs_verdict
-        outcome = Outcome(self.name, verdict.extended(notes=notes), faults, _cpu_s() - began_s, may_be_inadequate)
-        if outcome.result in ("accepted", "inadequate"):
+        has_crash = bool(read_report(run_paths).crashes)
+        outcome = Outcome(
+            self.name, verdict.extended(notes=notes), faults, _cpu_s() - began_s, may_be_inadequate, has_crash
+        )
+        if outcome.result in ("accepted", "inadequate") and not has_crash:
             shutil.rmtree(run_paths.root, ignore_errors=True)
         return outcome
 

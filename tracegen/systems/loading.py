@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from checker.resources import package_directory
 from tracegen.core.calling import describe
-from tracegen.core.errors import HarnessError, ScenarioError
+from tracegen.core.errors import MASK, HarnessError, ScenarioError, redacted
 from tracegen.core.nemesis import GLOB_REMEDY, Capability, is_data_glob
 from tracegen.core.scenario import ClientLoad, Rotation, Scenario
 from tracegen.core.system import System
@@ -52,10 +52,9 @@ def load(system: str, options: Mapping[str, str] | None = None) -> System:
         _validate(loaded)
         loaded.check_options()
         loaded.source = str(Path(system).resolve()) if _file(Path(system)) else system
-    except HarnessError:
-        raise
     except (Exception, SystemExit) as error:
-        raise HarnessError(f"{system} cannot be loaded: {describe(error)}") from error
+        text = str(error) if isinstance(error, HarnessError) else f"{system} cannot be loaded: {describe(error)}"
+        raise HarnessError(redacted(text, options or {})) from error
     return loaded
 
 
@@ -73,7 +72,14 @@ def load_scenario(
     is_named = Path(name_or_path).suffix != ".toml"
     path = scenario_path(name_or_path, load(system or DEFAULT, options).scenarios if is_named else Path())
     named, defaults = system_named_in(path)
+    if masked := [name for name, value in defaults.items() if MASK in value and name not in (options or {})]:
+        raise ScenarioError(
+            f"{path}: the option {masked[0]} was not saved, as it has a secret; give --set {masked[0]}=..."
+        )
     beside = path.parent / named
+    if "/" in named and path.parent.resolve().name == "scenarios":  # it may have been copied here from a run
+        folder = path.resolve().parents[1]
+        beside = next(filter(_file, (beside, folder / Path(named).name, folder)), beside)
     loaded = load(
         system or (str(beside) if named != DEFAULT and _file(beside) else named), {**defaults, **(options or {})}
     )

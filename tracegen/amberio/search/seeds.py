@@ -94,7 +94,8 @@ class SeedSearch:
             Job(f"{each[0].name} to {each[-1].name}", partial(_run_chunk, each, self.keep_all))
             for each in _chunks(cases)
         )
-        with closing(workers.results(jobs)) as finished:
+        finished = workers.results(jobs)
+        with closing(finished):
             for _, results in finished:
                 if isinstance(results, HarnessError):
                     raise results

@@ -11,7 +11,6 @@ import pytest
 from checker.tla import tlc
 from tracegen.amberio.cluster.checking import MALFORMED, check_run, tlc_cpu_s
 from tracegen.amberio.scenarios import scenario as scenarios
-from tracegen.amberio.search.shrink.attempts import signatures
 from tracegen.amberio.targets.simulator import simulate
 from tracegen.amberio.tests.corruption import Line
 from tracegen.core.run_paths import RunPaths
@@ -49,7 +48,7 @@ def test_the_resident_tlc_replays_every_event(run: RunPaths) -> None:
 def test_refusals_are_the_same_failure_only_if_the_same_condition_is_false(run: RunPaths, tmp_path: Path) -> None:
     def failure(node: str, **fields: object) -> set[str]:
         copy = forged(run, tmp_path / "-".join((node, *fields)), node, lambda line: line.update(fields))
-        return {rule for check, rule in signatures(check_run(copy)[0]) if check == "trace"}
+        return {each.conjunct for each in check_run(copy)[0].findings if each.action}
 
     (first,) = failure("n1", was_generation=90)
     (other,) = failure("n1", was_promised=[90, "n1"])

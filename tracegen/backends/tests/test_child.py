@@ -1,5 +1,6 @@
 """Tests of the child process in which a Dask worker's thread runs simulations: calls, crashes and clean-up."""
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -13,6 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tracegen.backends.child import call_in_child
+from tracegen.backends.spawning import spawn
 from tracegen.core.errors import HarnessError
 
 WAIT_S = 30.0
@@ -67,5 +69,23 @@ def test_a_child_exits_when_its_parent_is_killed() -> None:
         parent.kill()
     end_s = time.monotonic() + WAIT_S
     while Path(f"/proc/{child}").exists():
+        assert time.monotonic() < end_s
+        time.sleep(0.05)
+
+
+def die_beside_a_wrapped_server(log: Path) -> None:
+    async def start_and_die() -> None:
+        await spawn(["sh", "-c", f"sleep 600 & echo $!; sleep 0.2; kill -KILL {os.getpid()}; wait"], file)
+        await asyncio.sleep(WAIT_S)
+
+    with log.open("wb") as file:
+        asyncio.run(start_and_die())
+
+
+def test_the_descendants_of_a_killed_child_are_killed(tmp_path: Path) -> None:
+    with pytest.raises(HarnessError, match="SIGKILL"):
+        call_in_child(die_beside_a_wrapped_server, tmp_path / "log")
+    end_s = time.monotonic() + WAIT_S
+    while Path("/proc", (tmp_path / "log").read_text().strip(), "cwd").exists():
         assert time.monotonic() < end_s
         time.sleep(0.05)

@@ -111,12 +111,19 @@ def test_an_interrupted_search_keeps_its_findings_and_leaves_no_process(number: 
 
 @pytest.mark.parametrize(
     ("bug", "symptom"),
-    [("no-writes", "no write was acknowledged"), ("no-reads", "n1 served no read"), ("exits", "the journal is torn")],
+    [("no-writes", "no write was acknowledged"), ("no-reads", "no read succeeded"), ("exits", "the journal is torn")],
 )
 def test_a_system_that_does_not_serve_again_is_refused(bug: str, symptom: str) -> None:
     result = tracegen("run", *SHORT, "--faults=kill", f"--set=bug={bug}", "--set=ready_s=0.7", "--out=r")
     (anomaly,) = read_verdict(Path("r/verdict.json")).anomalies
     assert (result.exit_code, anomaly.name) == (1, "not-recovered") and symptom in anomaly.explanation
+
+
+def test_a_node_that_fails_only_its_final_reads_is_refused() -> None:
+    plugin = Path("flawed/system.py")
+    plugin.write_text(plugin.read_text().replace('insist("read", session.key("k"))', 'insist("read", "lost")'))
+    result = tracegen("run", *SHORT, "--faults=kill", "--set=ready_s=1")
+    assert result.exit_code == 1 and "findings   not-recovered: a node served no read" in result.stdout, result.output
 
 
 def test_a_late_recovery_is_only_a_note() -> None:

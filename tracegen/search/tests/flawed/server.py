@@ -26,7 +26,7 @@ listener = socket.create_server(("127.0.0.1", port))
 while True:
     with listener.accept()[0] as peer:
         function, key, value = json.loads(peer.recv(999) or "[null, null, null]")
-        if function is None or bug == f"no-{function}s" or sys.argv[4] == "never-serves":
+        if key in (None, "lost") or bug == f"no-{function}s" or sys.argv[4] == "never-serves":
             continue
         if function == "write":
             (directory / "new").write_text(str(value))
