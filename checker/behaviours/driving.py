@@ -95,6 +95,8 @@ def drive(behaviours: Behaviours, driver: Callable[..., object]) -> DriveReport:
         CannotCheck: A method is missing or asynchronous, `state` returns no variable or an unknown one, or there was
             no step to take.
     """
+    if not callable(driver):
+        raise DriverError(f"the driver is an instance of {type(driver).__name__}; pass its class")
     report = DriveReport(behaviours)
     for steps in behaviours.all:
         if report.difference is not None:  # only a shorter difference is still of interest

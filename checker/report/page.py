@@ -86,6 +86,7 @@ def _figures(verdict: Verdict, history: History) -> Iterator[Figure]:
         yield Figure("faults that took effect", str(effective), f"of {injected} injected", tone)
     if verdict.events:
         checked = verdict.events - sum(each.unchecked_events for each in verdict.known)
+        checked -= sum(each.unchecked_events for each in verdict.refused_events)
         yield Figure("events checked" if verdict.check(TRACE).is_of_logs else "node events checked", f"{checked:,}")
     if verdict.status != "unchecked":
         anomalies = sum(sum(check.anomaly_counts.values()) for check in verdict.required)

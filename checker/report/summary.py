@@ -183,7 +183,9 @@ def checked(verdict: Verdict) -> Iterator[str]:
         elif verdict.status == "accepted":
             yield _sentence(f"{verdict.scope.claim(specs)}: TLC replayed {events}")
         else:
-            yield f"TLC checked {events} against {specs}, and found {_found(trace)}."
+            behind = sum(each.unchecked_events for each in verdict.refused_events)
+            reached = f"{verdict.events - behind:,} of " if behind else ""
+            yield f"TLC checked {reached}{events} against {specs}, and found {_found(trace)}."
         yield from (_sentence(spec.coverage()) for spec in verdict.scope.specs if spec.actions)
     if history.status != "unchecked":
         model = f'the consistency model "{history.model}"' if history.model else "its consistency model"

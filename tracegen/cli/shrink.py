@@ -100,6 +100,8 @@ def _rerun(
         lines.append(
             summary_line("fault", f"{fault.nemesis} {fault.target} {start} {fault.at_s:g} s for {fault.for_s:g} s")
         )
+    if any(fault.follows_up for fault in reduction.scenario.faults):
+        lines.append(summary_line("note", "a fault at an event may end the faults before it early"))
     ending = (
         "" if reduction.is_complete else "; the time ran out, so more --seconds or fewer --tries may shrink it further"
     )

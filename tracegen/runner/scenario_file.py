@@ -3,6 +3,7 @@
 import tomllib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, is_dataclass, replace
+from os.path import relpath
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -90,6 +91,12 @@ def _read_rotation(reader: TableReader, scenario: Scenario, own_faults: Collecti
     rotation = Rotation(tuple(faults), for_s, read_glob(reader, "files"), overlap, tuple(when))
     reader.finish()
     return rotation
+
+
+def relative_to(scenario: Scenario, directory: Path) -> Scenario:
+    """Return a scenario for a file in `directory`, without an absolute path to its plug-in, for committing."""
+    is_path = Path(scenario.system).is_absolute()
+    return replace(scenario, system=relpath(scenario.system, directory.resolve())) if is_path else scenario
 
 
 def to_toml(scenario: Scenario, preface: Sequence[str] = ()) -> str:

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import count
-from os.path import relpath
 from pathlib import Path
 from typing import Final
 
@@ -22,10 +21,10 @@ from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Rotation, Scenario
 from tracegen.core.system import System
-from tracegen.faults.registry import OF_LINKS, PRESETS, declaration, may_follow_up
+from tracegen.faults.registry import NEMESES, OF_LINKS, PRESETS, declaration, may_follow_up
 from tracegen.faults.schedule import FOR_S_MIN
 from tracegen.runner.backends import check_backend, check_presets, default_backend
-from tracegen.runner.scenario_file import to_toml
+from tracegen.runner.scenario_file import relative_to, to_toml
 from tracegen.search.scenario_run import ScenarioRun, plugin_digest
 from tracegen.search.shrink import rerunning
 from tracegen.search.strategy import Outcome, SearchSpace, Strategy
@@ -63,6 +62,11 @@ class DrawnScenarios(Strategy):
         self.backend = space.backend or default_backend(system)
         check_backend(self.backend, whole, system.own_faults())
         check_presets(system, self.faults)
+        for entry in space.known:
+            if unknown := entry.fault_kinds - {*NEMESES, *PRESETS, *system.own_faults()}:
+                raise HarnessError(
+                    f"the known finding {entry.identity} needs {min(unknown)!r}; name a fault as in --faults"
+                )
         for workload in space.targets:
             chosen_generator(system, workload)
         self._system = system
@@ -114,9 +118,7 @@ class DrawnScenarios(Strategy):
         return result
 
     def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:
-        scenario = self._runs[run.name].scenario
-        if Path(scenario.system).is_absolute():  # the file is meant to be committed
-            scenario = replace(scenario, system=relpath(scenario.system, directory.resolve()))
+        scenario = relative_to(self._runs[run.name].scenario, directory)
         files = (directory / f"{run.name}{f'-{number}' if number > 1 else ''}.toml" for number in count(1))
         file = next(each for each in files if not each.exists())
         file.write_text(to_toml(replace(scenario, description=f"A search found: {identity}")), encoding="utf-8")

@@ -225,7 +225,9 @@ class SearchReport(msgspec.Struct, kw_only=True):
             return ""
         accepted = sum(row[ALL] for row in self.coverage.values())
         never = ", ".join(_first(self.never_reached(), 4 * LISTED_MAX))
-        reached = f"never reached: {never}" if never else "every action and branch was reached"
+        reached = f"never reached: {never}" if never else "every kind of event and every branch was reached"
+        if not self.actions:
+            reached += "; the spec may have further actions, which were not counted"
         return f"TLC accepted {accepted:,} of {counted(self.events, 'event')}; {reached}"
 
     def _limit_lines(self) -> Iterator[str]:
@@ -265,4 +267,4 @@ def _counts(counts: Mapping[K, float]) -> str:
 
 
 def _first(items: list[str], most: int) -> list[str]:
-    return items if len(items) <= most else [*items[:most], f"(and {len(items) - most} more in {SEARCH_FILE})"]
+    return items if len(items) <= most else [*items[:most], f"… ({SEARCH_FILE} has the rest)"]

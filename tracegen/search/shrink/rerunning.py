@@ -19,7 +19,7 @@ from tracegen.core.scenario import DURATION_S_MAX, Scenario
 from tracegen.core.system import System
 from tracegen.runner.report import read_report
 from tracegen.runner.run import run
-from tracegen.runner.scenario_file import parse_scenario, read_toml, to_toml
+from tracegen.runner.scenario_file import parse_scenario, read_toml, relative_to, to_toml
 from tracegen.search.replay import check_again, scenario_of
 from tracegen.search.shrink.schedule import Reduction, planned, reduce_schedule, timed
 
@@ -69,7 +69,7 @@ class Rerun:
         description = f"{self.summary()}: {self.identity}"
         scenario = replace(self.reduction.scenario, name=f"{self.before.name}-shrunk", description=description)
         try:
-            replace_file(file, to_toml(scenario).encode())
+            replace_file(file, to_toml(relative_to(scenario, file.parent)).encode())
         except OSError as error:
             raise HarnessError(f"{file} cannot be written: {error.strerror}; choose another --out") from None
 

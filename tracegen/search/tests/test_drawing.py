@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from checker.known import KnownFinding
 from checker.tests.support import verdict_with
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import Rotation, Scenario
@@ -53,7 +54,15 @@ def test_triggers_are_drawn_from_the_events_of_the_manifest() -> None:
     assert triggers == {(), ("Recover",), ("Serve",), ("Recover", "Serve")}
 
 
-@pytest.mark.parametrize("fields", [{"faults": ["meteor"]}, {"targets": ["meteor"]}, {"backend": "meteor"}])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"faults": ["meteor"]},
+        {"targets": ["meteor"]},
+        {"backend": "meteor"},
+        {"known": [KnownFinding("-", anomaly="a", fault="meteor")]},
+    ],
+)
 def test_a_wrong_name_is_refused_before_any_run(fields: dict[str, Any]) -> None:
     with pytest.raises(HarnessError, match="meteor"):
         drawn("toy", 0, **fields)

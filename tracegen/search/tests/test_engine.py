@@ -53,6 +53,7 @@ def test_runs_are_grouped_by_finding_and_the_saved_scenario_gates_until_the_find
     assert result.exit_code == 1 and "REFUSED: 1 new finding in 2 of 2 runs" in result.stdout, result.output
     assert [each["identity"] for each in report()["findings"]] == [{"action": "Recover", "conjunct": "good"}]
     assert report()["coverage"] == {"Recover": {"all": 0}, "Serve": {"all": 2}}
+    assert "further actions, which were not counted" in result.stdout
     Path("known.toml").write_text(KNOWN)
     result = tracegen(*SEARCH, "--max-runs=0", "--known=known.toml")
     assert result.exit_code == 0, result.output

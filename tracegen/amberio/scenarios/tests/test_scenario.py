@@ -86,7 +86,7 @@ def test_every_fault_of_a_bad_file_is_listed_at_once() -> None:
     ("text", "expected"),
     [
         ('[[faults]]\nnemesis = "kill"\nat_s = 7.5\nfor_s = 1.0', "faults[0].at_s is 7.5; it may last until 8.5 s"),
-        ('[[faults]]\nnemesis = "kill"\ntarget = "all"', "faults[0].target is 'all'; only delay, drop"),
+        ('[[faults]]\nnemesis = "pause"\ntarget = "all"', "faults[0].target is 'all'; only partition, delay"),
         (
             '[[faults]]\nnemesis = "kill"\ntimes = 2\nevery_s = 0.5',
             "faults[0].every_s is 0.5; injections would overlap",
