@@ -187,7 +187,7 @@ class RealCluster(PluginCluster):
             if self.state(node) != "gone":
                 raise HitByAnotherFault(f"{node} is already running; it cannot be started")
             if node in self._started:
-                if node not in self._may_die:
+                if node not in self._may_die | self.unready:  # a failed start has been reported as such
                     self._report_death(node)
                 await self._end(node, signal.SIGKILL)  # the processes that it has left
             await call(self.system.prepare, described)

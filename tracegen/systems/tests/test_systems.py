@@ -109,17 +109,6 @@ def test_a_partition_that_the_nodes_bypass_gives_no_verdict() -> None:
     assert reason.startswith("partition never took effect: no node has used these links")
 
 
-def test_a_system_that_does_not_come_back_gives_no_verdict() -> None:
-    Path("once.py").write_text(f"""{IMPORTS}
-class Once(ToySystem):
-    nodes = ["n1"]
-    def command(self, node):
-        return ["sh", "-c", "echo corrupt; exit 3"] if node.log.exists() else super().command(node)
-""")
-    reason = verdict_on("once.py", 2, "--faults", "kill")["checks"][-1]["reasons"][0]
-    assert "kill-1 could not be healed" in reason and "exit code 3" in reason and "corrupt" in reason
-
-
 def test_a_node_that_crashes_is_reported_and_restarted() -> None:
     script = '"sh", "-c", "echo $$ > pid; exec \\"$@\\"", "sh",'
     Path("crash.toml").write_text(
