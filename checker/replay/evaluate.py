@@ -295,9 +295,8 @@ class Explanation:
             bound.names, ex.built_in("$SubsetOf", ex.built_in(ex.NOT, body), bounds=[bound]), bound.is_tuple
         )
         left, right = (self._printer.text(ex.built_in("$FcnConstructor", s, bounds=[failing])) for s in body.operands)
-        return _Condition(
-            of, formula, name, left, right, *(Shape(index=index or Shape(), member=s) for s in side_shapes)
-        )
+        left_shape, right_shape = (Shape(index=index or Shape(), member=shape) for shape in side_shapes)
+        return _Condition(of, formula, name, left, right, left_shape, right_shape)
 
     def _side_shapes(self, comparison: Expression, shapes: Shapes) -> tuple[Shape | None, Shape | None]:
         operator, (left, right) = comparison.name, comparison.operands
