@@ -18,6 +18,7 @@ from typing import Annotated, Final, NoReturn
 import coverage
 import msgspec
 import typer
+from tracegen.amberio.sequences.goals import OPERATOR_ACTIONS
 
 from checker.progress import Progress
 from ci.reach.statements import SOURCES, lines_in_functions
@@ -27,7 +28,6 @@ from tracegen.amberio.search.mutants import written_scenarios
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.sequences.draws.draw import DRAWS
 from tracegen.amberio.sequences.features import FEATURES
-from tracegen.amberio.sequences.goals import OPERATOR_ACTIONS
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.model import setup_of
 from tracegen.amberio.targets.table import cases_of

@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import typer
+from tracegen.amberio.sequences.directed import DirectedGenerator, directed_setup
+from tracegen.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by, setup_for
 
 from checker.progress import Progress
 from ci.reach import processes, statements
 from tracegen.amberio.cluster.checking import own_cpu_s
 from tracegen.amberio.search.seeds import run_case
-from tracegen.amberio.sequences.directed import DirectedGenerator, directed_setup
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.generator import Generator
-from tracegen.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by, setup_for
 from tracegen.amberio.sequences.run import run_sequence
 from tracegen.amberio.targets.case import Case
 from tracegen.amberio.targets.model import setup_of

@@ -1,13 +1,13 @@
 """The server's tables of operations drive the generator, and `make reach` counts only what has happened."""
 
 import pytest
+from tracegen.amberio.sequences.directed import DirectedGenerator, directed_setup
+from tracegen.amberio.sequences.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
 
 from tracegen.amberio.model.request import RULES
 from tracegen.amberio.model.steps import Step
-from tracegen.amberio.sequences.directed import DirectedGenerator, directed_setup
 from tracegen.amberio.sequences.draws.draw import DRAWS
 from tracegen.amberio.sequences.features import FEATURES, Setup
-from tracegen.amberio.sequences.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
 from tracegen.amberio.sequences.run import run_sequence
 
 pytestmark = pytest.mark.gate

@@ -249,7 +249,7 @@ class Driver:
             for each in list(SCRIPTS[step.name](self.state, step)):
                 await (self._act(each) if each.api == "operator" else self._request([each]))
             self.requests.observed.append(Observation(step, Reply()))
-            await self._check_all()
+            await self._check_after_action()
             return
         action = ACTIONS[step.name](ModelOperator(self.deployment, self.requests, self.state), **step.parameters)
         self._background[ACTION] = asyncio.ensure_future(action)
@@ -290,7 +290,11 @@ class Driver:
         for kind in filter(self._background.__contains__, kinds):
             await self._background.pop(kind)
             if kind == ACTION:
-                await self._check_all()
+                await self._check_after_action()
+
+    async def _check_after_action(self) -> None:
+        if "one_read_back" not in self.state.features:
+            await self._check_all()
 
     async def _check_all(self) -> None:
         await self._join(LINKS)

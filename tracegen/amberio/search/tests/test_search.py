@@ -10,13 +10,13 @@ from typing import Any
 
 import msgspec
 import pytest
+from tracegen.amberio.search.guidance import Guide
 from typer.testing import CliRunner
 
 from tracegen.amberio.model.state import State
 from tracegen.amberio.mutants.process import call_with
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search import regression
-from tracegen.amberio.search.guidance import Guide
 from tracegen.amberio.search.regression import fails
 from tracegen.amberio.targets import plans
 from tracegen.amberio.targets.case import Case, RunResult

@@ -53,20 +53,25 @@ class Draw:
         rival: A concurrent step, whose bucket and key the new step is to use.
         recent: The latest value of each parameter in earlier steps. With the feature `locality`, these values are
             preferred, so that one version, upload or table gets a long history.
+        keys: The keys from which those of new objects are drawn, if the run does not use all.
 
     Attributes:
         account: The account that will usually send the step. Draw functions may change it.
-        used: The features that the step exercises.
     """
 
     def __init__(
-        self, rng: random.Random, state: State, rival: Step | None = None, recent: Document | None = None
+        self,
+        rng: random.Random,
+        state: State,
+        rival: Step | None = None,
+        recent: Document | None = None,
+        keys: Sequence[str] = (),
     ) -> None:
         self.rival = rival.parameters if rival else {}
         self.rng = rng
         self.state = state
         self.account = ACCOUNTS[self.maybe(0.25)]
-        self.used: set[str] = set()
+        self._keys = keys
         self._recent = recent if recent and self.uses("locality", 0.8) else {}
         self.must_fail = False
         """Whether the generator may keep the step only if the model predicts an error."""
@@ -106,15 +111,8 @@ class Draw:
             raise Prerequisite(operation)
 
     def uses(self, feature: str, share: float = 0.3) -> bool:
-        """Decide with probability `share` that this step uses a feature, and record that in `used`.
-
-        Returns:
-            Whether the step uses the feature. This is always false if the run lacks the feature.
-        """
-        is_used = feature in self.state.features and self.maybe(share)
-        if is_used:
-            self.used.add(feature)
-        return is_used
+        """Return True with probability `share` if the run has the feature, and otherwise False."""
+        return feature in self.state.features and self.maybe(share)
 
     def bucket(self) -> Bucket:
         """Draw a bucket, and make its owner the step's usual caller.
@@ -137,7 +135,7 @@ class Draw:
             return str(self._recent["Key"])
         if bucket.objects and self.maybe(share):
             return self.pick(*bucket.objects)
-        key = self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)
+        key = self.rng.choice(self._keys or (AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS))
         if "archive" in self.state.features and (not is_offered(key) or "//" in f"/{key}" or "\\" in key):
             return KEYS[0]  # The default origin is not tested, so it may take such a key for another.
         return key if is_offered(key) or "exclusive_origins" not in self.state.features else KEYS[0]
