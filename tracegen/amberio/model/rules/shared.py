@@ -18,7 +18,7 @@ from tracegen.amberio.model import access
 from tracegen.amberio.model.patterns import ANY, OneOf, matches
 from tracegen.amberio.model.principals import DENIED
 from tracegen.amberio.model.request import INVALID, Request, is_read, read, rule
-from tracegen.amberio.model.rules.objects import customer_key
+from tracegen.amberio.model.rules.objects import customer_key, with_range
 from tracegen.amberio.model.rules.origins import check_may_be_shared, is_offered, renew
 from tracegen.amberio.model.state import Attachment, Bucket, State, Version
 from tracegen.amberio.model.steps import ROOT, Document, Step, common_prefix
@@ -211,6 +211,6 @@ def read_back(state: State) -> Iterator[Step]:
                 yield read("cloud:GetObjectTagging", Bucket=bucket.name, Key=key)
     for bucket in (each for each in with_origins(state).buckets.values() if each.origin):
         for key in sorted({*bucket.objects, *(key for name, key in state.outdated if name == bucket.name)}):
-            yield _read_object("shared", bucket, key)
+            yield from with_range(_read_object("shared", bucket, key), bucket.current(key))
         yield read("shared:ListObjectsV2", Bucket=bucket.name, EncodingType="url")
         yield read("shared:ListMultipartUploads", Bucket=bucket.name, EncodingType="url")

@@ -163,9 +163,14 @@ class Draw:
         drawn = (self.version() for _ in range(REDRAWS))
         return next((each for each in drawn if has(each[1])), None) or self.version()
 
-    def content(self) -> Content:
-        """Draw the body of an object or part. Some bodies are equal, so that the server shares their stored parts."""
-        size_bytes = self.pick(*(LARGE_SIZES if self.uses("large_bodies", 0.4) else SIZES))
+    def content(self, size_bytes: int | None = None) -> Content:
+        """Draw the body of an object or part. Some bodies are equal, so that the server shares their stored parts.
+
+        The size is random unless it is given. A body for S3 Select has whole records, and so may have another size.
+        """
+        if size_bytes is None:
+            sizes = LARGE_SIZES if self.uses("large_bodies", 0.4) else SIZES
+            size_bytes = self.rng.randint(0, max(sizes)) if self.maybe(0.3) else self.pick(*sizes)
         if self.uses("select", 0.7):
             given = self.pick(*FORMATS, *3 * FORMATS[:1])  # parts of one format add up to an object with records
             repeats = 1 + size_bytes // len(given.body) if given in PLAIN_LINES else 1

@@ -1,13 +1,15 @@
 """Random parameters for S3's objects, uploads and lists. All ways of writing an object share `properties`."""
 
+from itertools import accumulate, pairwise
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
+from tracegen.amberio.cluster.sim.small_limits import ALL_UNITS, USUAL_UNITS, near_boundary
 from tracegen.amberio.model.access import tag_set
 from tracegen.amberio.model.rules.objects import CUSTOMER_KEYS, customer_key
 from tracegen.amberio.model.rules.uploads import part_entry
 from tracegen.amberio.model.rules.versions import digest
-from tracegen.amberio.model.state import INLINE_BYTES_MAX, Bucket, Upload, Version
+from tracegen.amberio.model.state import Bucket, Upload, Version
 from tracegen.amberio.model.steps import ACCOUNTS, Document, Moment
 from tracegen.amberio.sequences.draws.access import acl, acl_or_document
 from tracegen.amberio.sequences.draws.draw import TAGS, Draw, draws, without_none
@@ -106,10 +108,28 @@ def copy_source(draw: Draw) -> tuple[dict[str, Any], Version]:
 
 
 def offsets(draw: Draw, version: Version) -> list[int]:
-    """Draw two sorted byte offsets in a version's body, from its ends, its middle and the 64 KiB boundary."""
+    """Draw two sorted byte offsets from 0 to the size of a version's body.
+
+    Each offset is uniformly random, or within a byte of a boundary. The boundaries are the ends and the middle of the
+    body or of one of its parts, and the places at which the server cuts either into pages, pieces or frames.
+    """
     size_bytes = len(version.body)
-    edges = (0, 1, size_bytes // 2, size_bytes - 1, size_bytes, INLINE_BYTES_MAX - 1, INLINE_BYTES_MAX)
-    return sorted(draw.rng.choices([each for each in edges if 0 <= each <= size_bytes], k=2))
+    parts = list(pairwise(accumulate((len(part.body) for part in version.parts), initial=0)))
+    units = ALL_UNITS if "small_limits" in draw.state.features else USUAL_UNITS
+
+    def offset() -> int:
+        start, stop = draw.pick((0, size_bytes), *parts)
+        edge = draw.pick(start, start, (start + stop) // 2, stop, stop) + draw.pick(-1, 0, 1)
+        cut = start + near_boundary(draw.rng, draw.pick(stop - start, draw.rng.randint(0, stop - start)), units)
+        return min(max(draw.pick(edge, edge, cut, draw.rng.randint(0, size_bytes)), 0), size_bytes)
+
+    return sorted((offset(), offset()))
+
+
+def range_header(draw: Draw, version: Version) -> str:
+    """Draw a Range header in any of its three forms. The range may reach beyond the version's body."""
+    (first, last), size_bytes = offsets(draw, version), len(version.body)
+    return "bytes=" + draw.pick(*3 * [f"{first}-{last}"], f"{first}-", f"-{size_bytes - first or size_bytes + 1}")
 
 
 @draws("s3:PutObject", weight=20)
@@ -134,9 +154,8 @@ def copy_object(draw: Draw) -> Document:
 @draws("s3:HeadObject", weight=3)
 def get_object(draw: Draw) -> Document:
     drawn, version = draw.version()
-    if draw.maybe(0.3):
-        first, last = offsets(draw, version)
-        drawn["Range"] = "bytes=" + draw.pick(f"{first}-{last}", f"{first}-", f"-{last + 1}")
+    if draw.maybe(0.4):
+        drawn["Range"] = range_header(draw, version)
     elif draw.maybe(0.5 if version.parts else 0.05):
         drawn["PartNumber"] = draw.rng.randint(1, len(version.parts) + 2)
     if draw.uses("metadata", 0.1):
@@ -267,7 +286,7 @@ def upload_part_copy(draw: Draw) -> Document:
     return {
         **source,
         **_part(draw)[0],
-        "CopySourceRange": draw.sometimes("bytes={}-{}".format(*offsets(draw, version))),
+        "CopySourceRange": draw.sometimes("bytes={}-{}".format(*offsets(draw, version)), share=0.6),
     }
 
 
