@@ -17,7 +17,7 @@ from typing import Any, Final
 from tracegen.amberio.model import access
 from tracegen.amberio.model.patterns import ANY, Including, Satisfying, Unordered
 from tracegen.amberio.model.request import NOT_FOUND, Request, read, rule
-from tracegen.amberio.model.rules import versions
+from tracegen.amberio.model.rules import uploads, versions
 from tracegen.amberio.model.rules.limits import administered_bucket
 from tracegen.amberio.model.rules.recovery import metadata_at_origin
 from tracegen.amberio.model.state import NULL, Bucket, Conflict, ExclusiveOrigin, State, Version
@@ -284,6 +284,8 @@ def _foreign(put: Request) -> Version:
         is_imported=True,
         is_foreign=True,
     )
+    if starts := put["part_starts"]:  # The cluster imports the ETag, but not the boundaries of the parts.
+        return replace(version, etag=uploads.multipart_etag(uploads.split(version.body, starts)))
     return replace(version, etag=versions.etag_of(put, version, version.body))
 
 

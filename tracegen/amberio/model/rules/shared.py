@@ -38,6 +38,7 @@ def with_origins(state: State) -> State:
 
 
 @rule("cloud:PutObject", "cloud:DeleteObject", "cloud:PutObjectTagging", "cloud:GetObject", "cloud:GetObjectTagging")
+@rule("cloud:UploadPart", "cloud:CompleteMultipartUpload")
 def at_origin(request: Request) -> Any:
     request.step = Step(request.step.number, ROOT, request.step.operation, **request.step.arguments)
     with _outdating(request.state, request["Bucket"]):
@@ -109,10 +110,11 @@ def passed_on(request: Request) -> Any:
     return _by_s3(request, with_origins(request.state))
 
 
-@rule("shared:CreateMultipartUpload")
+@rule("shared:CreateMultipartUpload", "cloud:CreateMultipartUpload")
 def create_upload(request: Request) -> Any:
-    response = passed_on(request)
-    upload = request.state.cloud[_origin(request).url].uploads[response["UploadId"]]
+    is_direct = request.step.api == "cloud"
+    response = at_origin(request) if is_direct else passed_on(request)
+    upload = request.state.cloud[request["Bucket"] if is_direct else _origin(request).url].uploads[response["UploadId"]]
     upload.initiator, upload.condition_keys = "", {}
     return response
 

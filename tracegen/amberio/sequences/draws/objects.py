@@ -9,13 +9,15 @@ from tracegen.amberio.model.access import tag_set
 from tracegen.amberio.model.rules.objects import CUSTOMER_KEYS, customer_key
 from tracegen.amberio.model.rules.uploads import part_entry
 from tracegen.amberio.model.rules.versions import digest
-from tracegen.amberio.model.state import Bucket, Upload, Version
-from tracegen.amberio.model.steps import ACCOUNTS, Document, Moment
+from tracegen.amberio.model.state import PART_BYTES_MIN, Bucket, Upload, Version
+from tracegen.amberio.model.steps import ACCOUNTS, Content, Document, Moment
 from tracegen.amberio.sequences.draws.access import acl, acl_or_document
 from tracegen.amberio.sequences.draws.draw import TAGS, Draw, draws, without_none
 
 ALGORITHMS: Final = ("CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256")
 MODES: Final = ("GOVERNANCE", "COMPLIANCE")
+PARTS_MAX: Final = 5
+"""The number of parts at which an upload is usually completed at the latest."""
 OTHER_ETAG: Final = f'"{32 * "0"}"'
 HEADERS: Final[Document] = {
     "ContentType": ("text/plain", "text/html; charset=utf-8"),
@@ -78,8 +80,7 @@ def _etag(draw: Draw, version: Version | None) -> object:
     return version.etag if version and version.etag and draw.maybe(0.6) else draw.pick(OTHER_ETAG, OTHER_ETAG, "*")
 
 
-def _body(draw: Draw, algorithm: str | None) -> Document:
-    body = draw.content()
+def _body(draw: Draw, body: Content, algorithm: str | None) -> Document:
     if not draw.uses("checksums", 0.2):
         return {"Body": body}
     algorithm = draw.pick(algorithm or "MD5", "MD5")
@@ -137,7 +138,7 @@ def put_object(draw: Draw) -> Document:
     drawn = properties(draw, bucket := draw.bucket())
     return {
         **drawn,
-        **_body(draw, drawn.get("ChecksumAlgorithm")),
+        **_body(draw, draw.content(), drawn.get("ChecksumAlgorithm")),
         **write_conditions(draw, bucket.current(drawn["Key"])),
     }
 
@@ -243,7 +244,8 @@ def _upload(draw: Draw) -> tuple[dict[str, Any], Upload, Bucket]:
     bucket = draw.existing((each for each in draw.state.buckets.values() if each.uploads), draw.bucket())
     draw.account = bucket.owner
     draw.needs(bucket.uploads, "s3:CreateMultipartUpload")
-    upload_id = draw.existing(bucket.uploads, "absent", share=0.97)
+    most = 1 if draw.maybe(0.7) else None  # The oldest upload is preferred, so that it gets finished.
+    upload_id = draw.existing(list(bucket.uploads)[:most], "absent", share=0.97)
     upload = bucket.uploads.get(upload_id) or Upload("a", "", Version(modified=Moment(0)), {})
     return (
         {"Bucket": bucket.name, "Key": draw.existing([upload.key], "b", share=0.97), "UploadId": upload_id},
@@ -254,9 +256,25 @@ def _upload(draw: Draw) -> tuple[dict[str, Any], Upload, Bucket]:
 
 def _part(draw: Draw) -> tuple[dict[str, Any], Upload]:
     named, upload, _ = _upload(draw)
-    number = len(upload.parts) + 1 if draw.maybe(0.6) else draw.pick(1, 9, 10, 10_000)
+    draw.needs(not _is_full(upload) or draw.maybe(0.3), "s3:CompleteMultipartUpload")
+    following = min(set(range(1, len(upload.parts) + 2)) - upload.parts.keys())
+    number = following if draw.maybe(0.75) else draw.pick(1, 9, 10, 10_000)
     named |= {"PartNumber": number, "SSECustomerKey": _customer_key(draw, upload.version)}
     return named | _repeated(draw, upload), upload
+
+
+def _is_full(upload: Upload) -> bool:
+    """Return whether an upload has enough parts, or ends with a part that is too small for another to follow."""
+    parts = upload.parts
+    return len(parts) >= PARTS_MAX or (bool(parts) and len(parts[max(parts)].body) < PART_BYTES_MIN)
+
+
+def _part_content(draw: Draw, upload: Upload) -> Content:
+    """Draw the body of a part. It is often as large as the upload's first part, and is sometimes empty."""
+    if upload.parts and draw.maybe():
+        return draw.content(0 if draw.maybe(0.15) else len(upload.parts[min(upload.parts)].body))
+    content = draw.content()
+    return content if content.size_bytes >= PART_BYTES_MIN else draw.content()
 
 
 def _repeated(draw: Draw, upload: Upload) -> dict[str, Any]:
@@ -277,7 +295,7 @@ def create_upload(draw: Draw) -> Document:
 def upload_part(draw: Draw) -> Document:
     named, upload = _part(draw)
     algorithm = upload.version.checksum.algorithm if upload.version.checksum else None
-    return {**named, **_body(draw, algorithm), "ChecksumAlgorithm": algorithm}
+    return {**named, **_body(draw, _part_content(draw, upload), algorithm), "ChecksumAlgorithm": algorithm}
 
 
 @draws("s3:UploadPartCopy", weight=4, feature="uploads")
@@ -293,9 +311,11 @@ def upload_part_copy(draw: Draw) -> Document:
 @draws("s3:CompleteMultipartUpload", weight=5, feature="uploads")
 def complete_upload(draw: Draw) -> Document:
     named, upload, bucket = _upload(draw)
-    draw.needs(len(upload.parts) >= draw.pick(1, 2), "s3:UploadPart")
-    parts = [part for _, part in sorted(upload.parts.items()) if draw.maybe(0.8)]
-    entries = [{**part_entry(upload, part), **({"ETag": OTHER_ETAG} if draw.maybe(0.1) else {})} for part in parts]
+    wanted = min(draw.rng.randint(1, PARTS_MAX + 2), PARTS_MAX)  # This is drawn again after each new part.
+    draw.needs(len(upload.parts) >= wanted or _is_full(upload), "s3:UploadPart")
+    parts = [part for _, part in sorted(upload.parts.items()) if draw.maybe(0.93)]
+    parts = [part for part in parts if len(part.body) >= PART_BYTES_MIN or part is parts[-1] or draw.maybe(0.3)]
+    entries = [{**part_entry(upload, part), **({"ETag": OTHER_ETAG} if draw.maybe(0.03) else {})} for part in parts]
     return named | {
         "MultipartUpload": {"Parts": entries[::-1] if draw.maybe(0.05) else entries},
         "MpuObjectSize": draw.sometimes(sum(len(part.body) for part in parts), 3, share=0.15),

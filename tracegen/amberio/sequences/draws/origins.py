@@ -24,6 +24,12 @@ _WEIGHTS: Final = {
     **dict.fromkeys(("CreateMultipartUpload", "AbortMultipartUpload", "ListParts", "ListMultipartUploads"), 0.4),
     **dict.fromkeys(("PutBucketVersioning", "PutBucketEncryption", "DeleteBucket"), 0.3),
 }
+_OTHER_WRITERS_WEIGHTS: Final = {
+    "PutObject": 8,
+    "DeleteObject": 2,
+    "PutObjectTagging": 1,
+    **dict.fromkeys(("CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload"), 0.5),
+}
 
 
 def _settings(draw: Draw) -> dict[str, Any]:
@@ -91,7 +97,7 @@ def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
             each for each in map(DRAWS[f"s3:{name}"].parameters, repeat(draw)) if each["Bucket"] == bucket.name
         )
     except Prerequisite as first:
-        raise Prerequisite(str(first).replace("s3:", "shared:")) from None
+        raise Prerequisite(str(first).replace("s3:", "shared:" if bucket.origin else "cloud:")) from None
     finally:
         draw.state = state
     return {field: value for field, value in drawn.items() if not field.endswith(("VersionId", "Since"))}
@@ -120,5 +126,5 @@ def _at_origin(name: str, draw: Draw) -> Document:
 
 for _name, _weight in _WEIGHTS.items():
     draws(f"shared:{_name}", weight=_weight, feature="origins")(partial(_through_cache, _name))
-for _name, _weight in {"PutObject": 8, "DeleteObject": 2, "PutObjectTagging": 1}.items():
+for _name, _weight in _OTHER_WRITERS_WEIGHTS.items():
     draws(f"cloud:{_name}", weight=_weight, feature="origins")(partial(_at_origin, _name))
