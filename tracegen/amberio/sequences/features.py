@@ -186,6 +186,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "native_versions": Feature(
         0.9, is_configured=True, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")
     ),
+    # exclusive origins are in the same bucket of the simulated store, whose versioning would change under them
+    "versioned_origins": Feature(0.7, needs=("origins",), excludes=("exclusive_origins",)),
     "foreign_writers": Feature(0.6, needs=("exclusive_origins",)),
     "evicted_bodies": Feature(0.6, {"cache": {"size_bytes": 1}}, is_configured=True, needs=("exclusive_origins",)),
     "forgotten_registers": Feature(

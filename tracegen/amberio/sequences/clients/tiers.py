@@ -76,7 +76,9 @@ async def call_origin(sender: StepSender, name: str, parameters: dict[str, Any])
 def _located(named: Document) -> dict[str, Any]:
     """Return parameters whose `Bucket` is a URL with the bucket and key that the origin knows."""
     bucket, _, prefix = named["Bucket"].removeprefix("s3://").partition("/")
-    return {**named, "Bucket": bucket, "Key": prefix + named["Key"]}
+    key = {"Key": prefix + named["Key"]} if "Key" in named else {}
+    source = {"CopySource": _located(named["CopySource"])} if "CopySource" in named else {}
+    return {**named, "Bucket": bucket, **key, **source}
 
 
 async def _put_in_parts(sender: StepSender, put: dict[str, Any]) -> Reply:
