@@ -99,6 +99,12 @@ def near_boundary(rng: random.Random, offset: int, units: Sequence[int] = ALL_UN
     return offset - offset % rng.choice(fitting) + rng.randint(-1, 1) if fitting else offset
 
 
+def sometimes_aligned(*offsets: int) -> list[int]:
+    """Move about half of some random offsets next to a boundary, and sort them. The offsets seed the choice."""
+    rng = random.Random(sum(offsets))
+    return sorted(rng.choice((each, near_boundary(rng, each))) for each in offsets)
+
+
 def draw_small(seed: int) -> dict[str, int]:
     """Return small values for a random subset of the advanced settings, by the settings' names.
 
