@@ -257,6 +257,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "native_versions": Feature(
         OBJECTS | ORIGIN, 0.9, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")
     ),
+    # exclusive origins are in the same bucket of the simulated store, whose versioning would change under them
+    "versioned_origins": Feature(OBJECTS | CACHE, 0.7, needs=("origins",), excludes=("exclusive_origins",)),
     "foreign_writers": Feature(PROPERTIES | ORIGIN, 0.6, needs=("exclusive_origins",)),
     "evicted_bodies": Feature(BODIES | ORIGIN, 0.6, {"cache": {"size_bytes": 1}}, needs=("exclusive_origins",)),
     "forgotten_registers": Feature(
