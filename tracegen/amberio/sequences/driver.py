@@ -27,6 +27,7 @@ from tracegen.amberio.sequences.actions.table import (
     LAZY,
     ONLINE,
     SCRIPTS,
+    UNOBTRUSIVE,
     awaits_action,
 )
 from tracegen.amberio.sequences.draws.faults import nemesis_of
@@ -242,7 +243,8 @@ class Driver:
 
     async def _act(self, step: Step) -> None:
         is_online = step.name in ALWAYS_ONLINE or (step.name in ONLINE and len(self.state.nodes) >= 3)
-        await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
+        if step.name not in UNOBTRUSIVE:
+            await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
         if predict(self.state, step).state is None:
             return  # the manual does not allow it now
         if step.name in SCRIPTS:
@@ -252,6 +254,10 @@ class Driver:
             await self._check_all()
             return
         action = ACTIONS[step.name](ModelOperator(self.deployment, self.requests, self.state), **step.parameters)
+        if step.name in UNOBTRUSIVE:
+            await action
+            self.requests.observed.append(Observation(step, Reply()))
+            return
         self._background[ACTION] = asyncio.ensure_future(action)
         if not is_online:
             await self._background[ACTION]

@@ -62,6 +62,11 @@ LOG: Final[Sections] = {
     },
     "storage": {"wal": {"segment_bytes": 100_000}},
 }
+NO_MEMORY_CACHES: Final[Sections] = {
+    "limits": {"cache_bytes": 2},
+    "advanced": {"hot_pieces_bytes_max": 0, "shard_lookups_max": 0, "cache_memory_bytes": 1},
+}
+"""The configuration that sends reads to the disks, so that they notice what a collector has wrongly deleted."""
 
 
 class Feature(NamedTuple):
@@ -171,6 +176,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "files_engine": Feature(0.15, is_configured=True, shape={"engine": "files"}),
     "small_limits": Feature(0.6, is_configured=True),
     "collection": Feature(0.3, is_configured=True, shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0}),
+    "eager_collection": Feature(0.7, NO_MEMORY_CACHES, needs=("collection",)),
     "erasure": Feature(
         0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
     ),

@@ -22,6 +22,7 @@ FEATURE_OF: Final = {
     **dict.fromkeys(("ExchangeDisk", "ReplaceFailedDisk"), "disk_changes"),
     "SkewClocks": "wrong_clocks",
     "Recode": "erasure",
+    "AwaitCollection": "eager_collection",
     "Drain": "administration",
 }
 NOT_ON_DISKS: Final = ("day", "learned", "disk_backup", "codes", "are_targets_up", "cloud")
@@ -35,7 +36,7 @@ def pass_days(request: Request) -> None:
 
 @rule("operator:RestartAll", "operator:CutPower", "operator:ChangeSetting", "operator:ChangeAgreedSetting")
 @rule("operator:ReplaceDisk", "operator:Heal", "operator:Drain", "operator:AbandonKey", "operator:SkewClocks")
-@rule("operator:ExchangeDisk", "operator:ReplaceFailedDisk")
+@rule("operator:ExchangeDisk", "operator:ReplaceFailedDisk", "operator:AwaitCollection")
 def maintain(request: Request) -> None:
     """Check that the run has the feature for a maintenance action, and that the action's node is a member."""
     request.require(FEATURE_OF[request.step.name] in request.state.features, "the cluster is not set up for it")

@@ -25,6 +25,7 @@ from tracegen.amberio.sequences.actions.operator import ModelOperator
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_origin,
     "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
+    "AwaitCollection": nodes.await_collection,
     "CycleOrigin": origins.cycle_origin,
     "AttachExclusive": origins.attach,
     "ChangeExclusive": origins.change,
@@ -80,6 +81,9 @@ LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "LoseSite
 
 This lets the next steps encounter transfers in progress, and objects that are not cached.
 """
+
+UNOBTRUSIVE: Final = ("AwaitCollection",)
+"""The actions that are taken like a client's request: during faults and other actions, and without a read-back."""
 
 SCRIPTS: Final = {
     "WriteAtOrigin": steps_of_conflict,

@@ -80,6 +80,7 @@ _ACTIONS: Final[Mapping[str, tuple[float, Callable[[Draw], Document]]]] = {
     "Recode": (0.8, lambda draw: {"bucket": draw.bucket().name, "code": draw.pick(*CODES)}),
     "SkewClocks": (3, lambda draw: _node(draw, days=draw.pick(2, 20))),
     "Drain": (0.4, _node),
+    "AwaitCollection": (15, nothing),
 }
 _ENDPOINTS: Final[Mapping[str, Callable[[Draw], Document]]] = {
     **dict.fromkeys(("GetOpenApi", "GetCluster", "GetMembership", "ListTraces"), nothing),
