@@ -251,7 +251,8 @@ class Driver:
             for each in list(SCRIPTS[step.name](self.state, step)):
                 await (self._act(each) if each.api == "operator" else self._request([each]))
             self.requests.observed.append(Observation(step, Reply()))
-            await self._check_all()
+            if step.name not in UNOBTRUSIVE:
+                await self._check_all()
             return
         action = ACTIONS[step.name](ModelOperator(self.deployment, self.requests, self.state), **step.parameters)
         if step.name in UNOBTRUSIVE:

@@ -62,6 +62,12 @@ LOG: Final[Sections] = {
     },
     "storage": {"wal": {"segment_bytes": 100_000}},
 }
+SHORT_PAGES: Final[Sections] = {
+    "advanced": {
+        **dict.fromkeys(("list_page_paths", "versions_page_paths", "scan_page_rows", "job_page_rows"), 3),
+        **{"seek_page_paths": 2, "scan_deletions_max": 2, "scan_bytes_max": 1600},
+    }
+}
 NO_MEMORY_CACHES: Final[Sections] = {
     "limits": {"cache_bytes": 2},
     "advanced": {"hot_pieces_bytes_max": 0, "shard_lookups_max": 0, "cache_memory_bytes": 1},
@@ -175,6 +181,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),
     "files_engine": Feature(0.15, is_configured=True, shape={"engine": "files"}),
     "small_limits": Feature(0.6, is_configured=True),
+    "long_lists": Feature(0.25, SHORT_PAGES),
     "collection": Feature(0.3, is_configured=True, shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0}),
     "eager_collection": Feature(0.7, NO_MEMORY_CACHES, needs=("collection",)),
     "erasure": Feature(

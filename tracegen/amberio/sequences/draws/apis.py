@@ -114,7 +114,7 @@ def get_blob(draw: Draw) -> Document:
 def list_blobs(draw: Draw) -> Document:
     named = _blob(draw)[0]
     prefix = named["Bucket"] + draw.pick("", "/", "/", "//a", f"/{named['Key']}")
-    return {"Prefix": prefix, "Limit": draw.sometimes(1, 2), "Exact": draw.sometimes(True)}
+    return {"Prefix": prefix, "Limit": draw.sometimes(1, 2), "Exact": draw.sometimes(True), **draw.delays()}
 
 
 draws("native:GetSlot", weight=0.4, feature="native")(lambda draw: any_bucket(draw) | {"Key": draw.pick(*KEYS)})

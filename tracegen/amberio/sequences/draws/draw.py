@@ -19,6 +19,11 @@ AWKWARD_KEYS: Final = (
     *("a//b", "a/", "/a", "a/../b", ".", "a b+c", "a%2Fb", "a?b#c&d=e", "<a>&'\"", "a\\b", "a0", "a*"),
     *("é", "e\u0301", "\uff5e", "\U0001f600", "a/" + "k" * 990, "_a", "null"),
 )
+LISTED_KEYS: Final = (
+    *("0", "a-", "a.b", "a/a", "a/b", "a/d/a", "a/d/b", "a/d/c", "a/e", "a0"),
+    *("ab", "b", "b/a", "b/b", "c/a", "c/b/a", "c/c", "d"),
+)
+"""The keys that fill a bucket with the feature `long_lists`. Some sort just before or after a common prefix."""
 REDRAWS: Final = 10
 SIZES: Final = (0, 1, 5, 10, 100, 1000, 5000)
 LARGE_SIZES: Final = (
@@ -171,6 +176,17 @@ class Draw:
             repeats = 1 + size_bytes // len(given.body) if given in PLAIN_LINES else 1
             return Records(FORMATS.index(given), repeats * len(given.body))
         return Content(0 if self.maybe(0.3) else self.rng.randrange(1000), size_bytes)
+
+    def delays(self) -> dict[str, Any]:
+        """Draw the parameters `Pauses` and `Stalls`, which let background work overtake a list (`Requests.execute`)."""
+        if not self.uses("long_lists", 0.7):
+            return {}
+        waits = sorted(self.some(range(self.pick(6, 12, 40))))
+        stalls = {wait: (self.pick("late_call", "late_response"), self.pick(0.05, 0.9, 0.9, 2.5)) for wait in waits}
+        return {
+            "Pauses": self.sometimes(self.rng.choices((0, 0.05, 1.1, 3.5), k=3), share=0.6),
+            "Stalls": self.sometimes(stalls, share=0.6),
+        }
 
     def day(self) -> Moment:
         """Draw a midnight: usually one within the next ten days, and sometimes the start of the current day."""

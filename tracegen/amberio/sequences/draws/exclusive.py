@@ -9,7 +9,7 @@ from typing import Any, Final
 from tracegen.amberio.model.state import Bucket
 from tracegen.amberio.model.steps import ROOT, Content, Document, Step
 from tracegen.amberio.sequences.draws import objects
-from tracegen.amberio.sequences.draws.draw import BUCKETS, DRAWS, Draw, Prerequisite, draws, without_none
+from tracegen.amberio.sequences.draws.draw import BUCKETS, DRAWS, LISTED_KEYS, Draw, Prerequisite, draws, without_none
 
 MODES: Final = ("write_through", "write_back")
 _IN_CONFLICTS: Final = (*3 * ("GetObject", "PutObject"), *2 * ("DeleteObject",), "HeadObject", "PutObjectTagging")
@@ -24,6 +24,8 @@ def attach(draw: Draw) -> Document:
         raise Prerequisite("s3:CreateBucket")
     bucket = draw.state.buckets[draw.pick(*names)]
     keys = {draw.key(bucket, 0) for _ in range(draw.pick(0, 3, 6))} - bucket.objects.keys()
+    if draw.uses("long_lists", 0.7):
+        keys |= {key for key in LISTED_KEYS if key not in bucket.objects and draw.maybe()}
     existing = [{"Key": key, "Body": draw.content(), **_properties(draw, bucket)} for key in sorted(keys)]
     return {"bucket": bucket.name, "url": _new_url(draw), "mode": draw.pick(*MODES), "existing": existing}
 

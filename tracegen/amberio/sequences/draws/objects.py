@@ -309,7 +309,8 @@ def _listing(draw: Draw, marker: str, limit: str = "MaxKeys") -> dict[str, Any]:
         "Delimiter": draw.sometimes("/", "/", "/", "b", "//", share=0.4),
         "EncodingType": draw.sometimes("url", share=0.5),
         marker: draw.sometimes("0", "a/", draw.key(bucket), share=0.4),
-        limit: draw.sometimes(1, 2, 3, share=0.5),
+        limit: draw.pick(2, 3, 5) if draw.uses("long_lists", 0.5) else draw.sometimes(1, 2, 3, share=0.5),
+        **draw.delays(),
     }
 
 
