@@ -27,6 +27,7 @@ from tracegen.amberio.sequences.actions.table import (
     LAZY,
     ONLINE,
     SCRIPTS,
+    UNOBTRUSIVE,
     awaits_action,
 )
 from tracegen.amberio.sequences.draws.faults import nemesis_of
@@ -242,16 +243,22 @@ class Driver:
 
     async def _act(self, step: Step) -> None:
         is_online = step.name in ALWAYS_ONLINE or (step.name in ONLINE and len(self.state.nodes) >= 3)
-        await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
+        if step.name not in UNOBTRUSIVE:
+            await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
         if predict(self.state, step).state is None:
             return  # the manual does not allow it now
         if step.name in SCRIPTS:
             for each in list(SCRIPTS[step.name](self.state, step)):
                 await (self._act(each) if each.api == "operator" else self._request([each]))
             self.requests.observed.append(Observation(step, Reply()))
-            await self._check_after_action()
+            if step.name not in UNOBTRUSIVE:
+                await self._check_after_action()
             return
         action = ACTIONS[step.name](ModelOperator(self.deployment, self.requests, self.state), **step.parameters)
+        if step.name in UNOBTRUSIVE:
+            await action
+            self.requests.observed.append(Observation(step, Reply()))
+            return
         self._background[ACTION] = asyncio.ensure_future(action)
         if not is_online:
             await self._background[ACTION]

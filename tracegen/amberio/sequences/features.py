@@ -63,6 +63,17 @@ LOG: Final[Sections] = {
     },
     "storage": {"wal": {"segment_bytes": 100_000}},
 }
+SHORT_PAGES: Final[Sections] = {
+    "advanced": {
+        **dict.fromkeys(("list_page_paths", "versions_page_paths", "scan_page_rows", "job_page_rows"), 3),
+        **{"seek_page_paths": 2, "scan_deletions_max": 2, "scan_bytes_max": 1600},
+    }
+}
+NO_MEMORY_CACHES: Final[Sections] = {
+    "limits": {"cache_bytes": 2},
+    "advanced": {"hot_pieces_bytes_max": 0, "shard_lookups_max": 0, "cache_memory_bytes": 1},
+}
+"""The configuration that sends reads to the disks, so that they notice what a collector has wrongly deleted."""
 
 
 class Subject(Flag):
@@ -232,7 +243,10 @@ FEATURES: Final[Mapping[str, Feature]] = {
         BODIES | VERSIONS | DISKS | VOLUMES,
         0.3,
         shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0},
-        wants=("large_bodies",),
+        wants=("eager_collection",),
+    ),
+    "eager_collection": Feature(
+        BODIES | VERSIONS | DISKS, 0.7, NO_MEMORY_CACHES, needs=("collection",), wants=("large_bodies",)
     ),
     "erasure": Feature(
         BODIES | DISKS, 0.5, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
@@ -267,6 +281,10 @@ FEATURES: Final[Mapping[str, Feature]] = {
         {"advanced": {"cache_metadata_bytes_min": 1}},
         needs=("evicted_bodies",),
         excludes=("days",),
+    ),
+    # after the origins, so that a narrow run fills a bucket that is already attached
+    "long_lists": Feature(
+        VERSIONS | ORIGIN | CACHE, 0.25, SHORT_PAGES, prepare=("operator:FillBucket", "s3:ListObjectsV2")
     ),
     # -- the loss of the site, which needs a default origin with a mode, or a bucket's exclusive origin
     "site_loss": Feature(

@@ -23,7 +23,7 @@ STEPS: Final = 80
 CLUSTER_STEPS: Final = 50
 COSTLY_STEPS_MAX: Final = 3
 """The number of operator actions and faults in a run. Each costs as much as dozens of requests."""
-CHEAP_ACTIONS: Final = ("operator:PassDays", "operator:SwitchTargets", "operator:AwaitTtl")
+CHEAP_ACTIONS: Final = ("operator:PassDays", "operator:SwitchTargets", "operator:AwaitTtl", "operator:AwaitCollection")
 """The operator actions that are drawn like requests."""
 FAULT_KINDS_MAX: Final = 2
 BACKGROUND: Final = {
@@ -112,7 +112,7 @@ class NarrowGenerator(Generator):
         self._preparation = ["s3:CreateBucket", *map(self._through_cache, preparation)]
         drawn = [self._through_cache(name) for name in _some_operations(rng, setup, chosen)]
         named = [name for name in focus if name in DRAWS]
-        self._costly = _costly_steps(rng, named, drawn)
+        self._costly = _costly_steps(rng, named, [name for name in drawn if name not in preparation])
         weights = {name: sqrt(DRAWS[name].weight) / 2 for name in self._preparation[1:]}
         weights |= {name: sqrt(max(DRAWS[name].weight, 2)) * rng.choice((0.5, 1, 2)) for name in (*drawn, *named)}
         self.operations = [name for name in weights if not _is_costly(name)]
