@@ -24,7 +24,7 @@ from tracegen.amberio.search.aiming.aim import Aim, relevant_statements
 from tracegen.amberio.search.aiming.base import OnBase, export, replay_on_base
 from tracegen.amberio.search.aiming.change import Change
 from tracegen.amberio.search.aiming.index import RUNS_MAX, CoverageIndex, IndexedRun
-from tracegen.amberio.search.aiming.statements import measure, take_executed
+from tracegen.amberio.search.aiming.statements import MEASURING, take_executed
 from tracegen.amberio.search.crossing import CrossedScenarios, DrawnRotations
 from tracegen.amberio.search.profiles import traits_of, undirected
 from tracegen.amberio.search.regression import failure_of, shrunk_source, write_test
@@ -81,7 +81,7 @@ class Exploration(Strategy):
         mutants, targets = space.options.get("mutant", "").splitlines(), list(space.targets or TARGETS)
         for name in targets:
             find_target(name)
-        self.first = f"{first_line(mutants)}; from {measure.__module__} import measure; measure()"
+        self.first = f"{first_line(mutants)}; {MEASURING}"
         self.coverage, self.exercised, self.errors = CoverageIndex(), set[str](), set[tuple[str, str]]()
         self._space = space
         self._totals = {name: defaultdict[str, float](int) for name in targets}
@@ -186,8 +186,13 @@ def _as_known(verdict: Verdict, reason: str) -> Verdict:
     return Verdict(checks=[Check(RUN, known=known)])
 
 
+def run_measured(case: Case, runs: Path) -> MeasuredRun:
+    """Run a case in a worker process that has begun with `MEASURING`. A failed run is kept below `runs`."""
+    return MeasuredRun(_with_alarm(run_case, case, runs, mutants_here()), take_executed())
+
+
 def _run(case: Case, base: _Base | None, runs: Path) -> MeasuredRun:
-    result, executed = _with_alarm(run_case, case, runs, mutants_here()), take_executed()
+    result, executed, _ = run_measured(case, runs)
     if not base or base.caused.issuperset(result.verdict.findings):
         return MeasuredRun(result, executed)
     began_s = own_cpu_s()

@@ -92,7 +92,7 @@ def shrunk_source(case: Case, result: RunResult) -> str:
 
 
 def failure_of(source: str) -> str:
-    """Execute the only test in a regression module's source, and return its message if it fails, or else an empty string."""
+    """Execute the only test in a regression module's source. Return its message, which is empty if it passes."""
     with tempfile.TemporaryDirectory() as scratch:
         (file := Path(scratch, "regression.py")).write_text(source, encoding="utf-8")
         (test,) = (value for name, value in runpy.run_path(str(file)).items() if name.startswith("test_"))

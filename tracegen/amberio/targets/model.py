@@ -16,6 +16,7 @@ from tracegen.amberio.sequences.narrow import NarrowGenerator
 from tracegen.amberio.sequences.run import check_sequence, run_sequence, shrink
 from tracegen.amberio.sequences.system import SequenceSystem
 from tracegen.amberio.targets.case import Case, RunResult
+from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.runner.report import read_faults
@@ -49,6 +50,8 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     """Run a case's sequence against the reference model, write the run directory, and return the checked result."""
     setup = (generator := generator_of(case)).setup
     if case.backend != "sim":
+        if isinstance(generator, NarrowGenerator):
+            raise HarnessError(f"the target {case.target} runs only in the simulator; use the target model")
         system = SequenceSystem.of(setup)
         scenario = system.bound(Scenario("", "", seed=case.seed))
         return RunResult(verdict=asyncio.run(run(system, scenario, run_paths, backend=case.backend)))

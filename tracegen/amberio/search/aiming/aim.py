@@ -1,6 +1,6 @@
 """The choice of profiles that execute a change. This module does no I/O.
 
-The changed functions get equal shares of the processor time. For each run, the aim draws a statement of such a function,
+The changed functions get equal shares of the CPU time. For each run, the aim draws a statement of such a function,
 and then an earlier run that has executed that statement. The new profile keeps only the few traits of the earlier run
 that go together with the statement, so that the seed draws other partners for them. The aim learns from its own runs
 too, and so finds its way to a statement that no run has executed before.

@@ -26,6 +26,8 @@ from tracegen.amberio.mutants.catalogue import SOURCES
 from tracegen.amberio.mutants.process import mutants_here
 
 SERVER: Final = "impl"
+MEASURING: Final = f"from {__name__} import measure; measure()"
+"""The line of Python with which a worker process begins to measure."""
 _PROBES: Final = "__executed__"
 _BLOCKS: Final = ("body", "handlers", "cases", "orelse", "finalbody")
 _executed: Final[dict[int, None]] = {}
@@ -126,7 +128,7 @@ class _Loader(SourceFileLoader):
         optimize = int(bool(mutants_here()))  # mutants run without assertions; see `start.compiled`
         digest = blake2b(f"{self.path!a} {source}".encode() + Path(__file__).read_bytes()).digest()
         cache = Path(cache_from_source(self.path, optimization=f"probes{optimize}"))
-        with suppress(OSError):
+        with suppress(OSError, EOFError):  # another worker may be writing the file
             if (cached := cache.read_bytes()).startswith(digest):
                 code: CodeType = marshal.loads(cached.removeprefix(digest))
                 return code
