@@ -38,7 +38,8 @@ def main(minutes: float = 60, jobs: int = 2, seed: int = 1) -> None:
     with Progress("reach") as progress:
         limits = Limits(seconds=60 * minutes)
         report = search.run(limits, False, observe=lambda *_: progress.notify(f"{search.report.runs} runs"))
-    assert isinstance(runs := search.strategy, Exploration)
+    runs = search.strategy
+    assert isinstance(runs, Exploration)
     print(*operation_lines(runs.exercised, runs.errors), sep="\n")
     print(*_statement_lines(runs.coverage.executing.keys(), Path(report.directory, "not-executed.txt")), sep="\n")
     print(f"\n{report.as_text()}")

@@ -75,7 +75,7 @@ def write_test(case: Case, result: RunResult, directory: Path, source: str = "")
     source = source or _whole_source(case, result)
     finding = "".join(filter(str.isprintable, result.headline))
     lines = [f"`tracegen search` found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
-    file = directory / f"test_{re.sub('[^a-z0-9]', '_', case.name)}.py"
+    file = directory / f"test_{re.sub('[^a-z0-9]', '_', case.name.lower())}.py"
     # The first two lines are fixed, because Python would read a finding with "coding:" there as an encoding.
     file.write_text(
         "# A regression test.\n" + "".join(f"# {line}\n" for line in lines) + "\n" + source, encoding="utf-8"

@@ -48,13 +48,13 @@ def test_a_changed_constant_is_reported_as_not_measured() -> None:
     assert change_of("= 3", "= 4").unmeasured == ["impl/a.py:1"]
 
 
-def test_the_aim_keeps_the_trait_that_leads_to_the_change_and_no_other() -> None:
+def test_the_aim_keeps_the_trait_that_leads_to_the_change_and_adds_a_mentioned_feature() -> None:
     functions, index = change_of(">", ">=").functions, CoverageIndex()
     for partner in ("tags", "acls", "cors"):
         index.add(IndexedRun("narrow", ("uploads", partner), 1), [functions[0].changed[0].id])
         index.add(IndexedRun("narrow", ("copies", partner), 1), [])
     aim = Aim(functions, index, ["narrow"], repeat(Profile("narrow")))
-    assert {tuple(aim.profile(seed).traits) for seed in range(50)} == {("uploads",), ()}
+    assert {trait for seed in range(50) for trait in aim.profile(seed).traits} == {"uploads", "rate_limits"}
 
 
 def test_the_cache_joins_searches_and_ignores_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
