@@ -222,6 +222,8 @@ class Driver:
         await self._await_jobs(loss)
         for step in self._oracle.distinguishing_reads():
             await self._observe([step])
+        for step in exclusive.admitting_reads(self.state):
+            await self._observe([step])
         for step in writes:
             await self._read_subject_of(step)
 
@@ -267,6 +269,8 @@ class Driver:
         self.requests.observed.append(done := Observation(step, Reply()))
         self._oracle.observe([done])
         await self._await_jobs(step)
+        for each in exclusive.admitting_reads(self.state) if step.name == "LoseSite" else ():
+            await self._observe([each])
         for each in exclusive.read_back(self.state) if step.name in LAZY else ():
             await self._observe([each])
 
