@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NoReturn
 
+from impl.cluster.channel import PING_S
 from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.cluster.scripting import BrokenPromise
 from tracegen.amberio.model.oracle import Mismatch, Observation, Oracle, check_late_retry, predict
@@ -47,6 +48,8 @@ THINK_S: Final = 0.1
 """The pause between steps during a background operator action, so that steps occur in all its phases."""
 HEALED_S: Final = 3.0
 """The time within which replicas discover a write that only one of them has accepted."""
+NOTICED_S: Final = 2 * PING_S
+"""The time for which a node may still call a peer healthy whose process is gone. A power cut closes no connections."""
 EVENTS_S: Final = 0.3
 """The usual limit on the time for which a step waits for its trace event (`Step.at_event`)."""
 LONG_WAITS_MAX: Final = 4
@@ -79,6 +82,7 @@ class Driver:
         self._oracle = Oracle(setup.initial_state())
         self._background: dict[str, asyncio.Task[None]] = {}
         self._long_waits = 0
+        self._noticed_at_s = 0.0
         self._last_write: Observation | None = None
 
     @property
@@ -293,6 +297,8 @@ class Driver:
         if fault.spec.nemesis == OriginAlter.name:
             self.requests.is_origin_altering = False
         if injected.took_effect:
+            if self.state.nodes[1:] and not NEMESES[fault.spec.nemesis].breaks_links:
+                self._noticed_at_s = asyncio.get_running_loop().time() + NOTICED_S
             self.requests.observed.append(Observation(step, Reply()))
         if problem:
             raise BrokenPromise(problem)
@@ -309,6 +315,8 @@ class Driver:
 
     async def _check_all(self) -> None:
         await self._join(LINKS)
+        if (left_s := self._noticed_at_s - asyncio.get_running_loop().time()) > 0:
+            await asyncio.sleep(left_s)
         for check in CLAIMS:  # first, as reads repair what they find
             await check(ModelOperator(self.deployment, self.requests, self.state))
         for step in self._oracle.read_back():
