@@ -56,7 +56,7 @@ def replay_on_base(test: Path, failure: str, tree: Path, name: str) -> OnBase:
     unknown = "it is not known whether the change caused this"
     if not failure:
         return OnBase("unknown", f"{unknown}: the run's test does not repeat the failure")
-    command, environment = [sys.executable, "-c", _PROGRAM, test.resolve()], os.environ | {"PYTHONPATH": str(tree)}
+    command, environment = [sys.executable, "-c", _PROGRAM, str(test.resolve())], os.environ | {"PYTHONPATH": str(tree)}
     try:
         done = subprocess.run(command, cwd=tree, env=environment, capture_output=True, text=True, timeout=REPLAY_S_MAX)
     except subprocess.TimeoutExpired:
