@@ -10,7 +10,7 @@ BIN := .venv/bin
 JOBS ?= $(shell cores=$$(nproc 2> /dev/null || echo 2); echo $$((cores < 8 ? cores : 8)))
 CLIENT ?= *
 SHARD ?= 1/1
-MINUTES ?= 60
+MINUTES ?= $(if $(SINCE),5,60)
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder \
   $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
@@ -89,8 +89,9 @@ proof: .venv/.runtime  ## have an installed TLAPS check the proofs, and record t
 
 ##@ Search for bugs
 
-search: .venv/.ready  ## try fresh seeds of all targets for MINUTES=60, and write a test for each failure; SEED=the first, OPTIONS=more
-	$(BIN)/tracegen search --minutes $(MINUTES) --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) --tests integration/simulation/found $(OPTIONS)
+search: .venv/.ready  ## try new short runs for MINUTES=60, and write a test for each failure; SINCE=main: aim at your change, for MINUTES=5
+	$(BIN)/tracegen search --minutes $(MINUTES) --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) $(if $(SINCE),--since "$(SINCE)") \
+	  --tests integration/simulation/found $(OPTIONS)
 
 sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 whose members change, 500 stores, and incidents (40 minutes)
 	$(BIN)/tracegen sim --seeds 1..2000 --jobs $(JOBS)
@@ -116,9 +117,8 @@ mutants: .venv/.ready  ## show that the checker catches every deliberate bug, wi
 sim-mutants: .venv/.ready  ## how soon the simulator finds each deliberate bug: a table
 	$(BIN)/tracegen mutants --backend sim --target cluster --blind --jobs $(JOBS)
 
-reach: .venv/.ready  ## the operations, pairs of features and statements that generated runs reach (up to an hour of CPU)
-	ci/debian-packages faketime redis-server etcd-server
-	$(BIN)/python -m ci.reach --jobs $(JOBS)
+reach: .venv/.ready  ## search for MINUTES=60, and report the features, operations and statements that no run reached
+	$(BIN)/python -m ci.reach --minutes $(MINUTES) --jobs $(JOBS)
 
 weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a model must notice (10 minutes of CPU)
 	$(BIN)/python -m integration.traces.corpus $(JOBS)

@@ -5,6 +5,7 @@ server's statements, the states of the spec, and the faults that took effect. Th
 that meet `requirements`. The remaining time goes to the runs that add the most coverage for each CPU-second.
 """
 
+import ast
 import json
 import sys
 from collections import Counter, defaultdict
@@ -15,29 +16,34 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import Annotated, Final, NoReturn
 
-import coverage
 import msgspec
 import typer
 
 from checker.progress import Progress
-from ci.reach.statements import SOURCES, lines_in_functions
 from tracegen.amberio.cluster.reached import Reached
+from tracegen.amberio.mutants.catalogue import SOURCES
+from tracegen.amberio.search.aiming.change import server_sources
+from tracegen.amberio.search.aiming.statements import MEASURING, statements_of
 from tracegen.amberio.search.coverage import features, ranked
+from tracegen.amberio.search.exploration import MeasuredRun, run_measured
 from tracegen.amberio.search.mutants import written_scenarios
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.sequences.draws.draw import DRAWS
 from tracegen.amberio.sequences.features import FEATURES
-from tracegen.amberio.sequences.goals import OPERATOR_ACTIONS
 from tracegen.amberio.targets.case import Case, RunResult
-from tracegen.amberio.targets.model import setup_of
+from tracegen.amberio.targets.model import nodes_of
 from tracegen.amberio.targets.table import cases_of
+from tracegen.core.errors import HarnessError
+from tracegen.search.workers import Job, Workers
 
 CORPUS: Final = Path(__file__).with_suffix(".toml")
-OUTPUT: Final = SOURCES.parent / "build/corpus"
-MODEL_TARGETS: Final = ("model", "model-cluster")
+OUTPUT: Final = SOURCES / "build/corpus"
+MODEL_TARGETS: Final = ("narrow", "narrow-cluster")
 CANDIDATES: Final = {
-    "model": 16,
-    "model-cluster": 8,
+    "narrow": 150,
+    "narrow-cluster": 30,
+    "model": 3,
+    "model-cluster": 2,
     "cluster:faults": 12,
     "cluster:corners": 3,
     "cluster:hangs": 2,
@@ -58,8 +64,6 @@ CANDIDATES: Final = {
 The written scenarios are candidates, too. Targets with fixed scripts, such as `incidents`, have their own tests in the
 gate.
 """
-SETUPS: Final = range(1, 3001)
-"""The seeds among which the candidates of the reference model are selected, by the features that they switch on."""
 FOCUSED_SEEDS: Final = (1, 2)
 HEADER: Final = """\
 # The simulated runs of the gate (integration/simulation/test_corpus.py). `make corpus` chooses them.
@@ -94,16 +98,11 @@ def read_corpus(file: Path = CORPUS) -> list[Case]:
 
 
 def write_corpus(cases: Iterable[Case], file: Path = CORPUS) -> None:
-    """Write a list of simulated runs to a corpus file, in the format that `read_corpus` reads.
-
-    Runs of the reference model are written with their features, so that adding a new feature does not change them.
-    """
+    """Write a list of simulated runs to a corpus file, in the format that `read_corpus` reads."""
     scenarios, seeds = [], defaultdict(list)
     for case in cases:
         if case.target == "cluster":
             scenarios.append(str(case.scenario))
-        elif case.target in MODEL_TARGETS and not case.scenario:
-            seeds[f'"{case.target}/{",".join(setup_of(case).features)}"'].append(case.seed)
         else:
             seeds[f'"{case.target}/{case.scenario}"' if case.scenario else f'"{case.target}"'].append(case.seed)
     lines = [HEADER, f"scenarios = {json.dumps(sorted(scenarios), indent=4)}", "", "[seeds]"]
@@ -119,16 +118,16 @@ def requirements() -> set[Requirement]:
     """
     required = {(target, "") for target in CANDIDATES}
     for target in MODEL_TARGETS:
-        nodes = setup_of(Case(1, target)).nodes
+        nodes = nodes_of(Case(1, target))
         possible = tuple(name for name, feature in FEATURES.items() if feature.nodes_min <= nodes)
-        actions = (name for name in OPERATOR_ACTIONS if DRAWS[name].feature in ("", *possible))
+        actions = (name for name in DRAWS if name.startswith("operator:") and DRAWS[name].feature in ("", *possible))
         required |= {(target, name) for name in (*possible, *actions)}
     return required
 
 
 def met_by(case: Case, result: RunResult) -> frozenset[Requirement]:
     """Return (target, name) for each feature and operator action that a finished run exercised, and (target, "")."""
-    return frozenset((case.target, name) for name in ("", *result.exercised))
+    return frozenset((case.target, name) for name in ("", *result.exercised)) & frozenset(requirements())
 
 
 def choose(measured: Mapping[str, Measurement], cpu_s: float) -> list[str]:
@@ -156,8 +155,7 @@ def main(
 ) -> None:
     """Measure the candidates, and write ci/corpus.toml.
 
-    Exits with 1 if a candidate fails, or if no candidate meets some requirement. Measuring is much faster on
-    Python 3.12 and later than on 3.11.
+    Exits with 1 if a candidate fails, or if no candidate meets some requirement.
     """
     if complete:
         _exit_with(_complete(jobs))
@@ -213,62 +211,47 @@ def _exit_with(problems: Sequence[str]) -> NoReturn:
 
 
 def _candidates() -> list[Case]:
-    cases = []
-    for target, count in CANDIDATES.items():
-        seeds = _varied_seeds(target)[:count] if target in MODEL_TARGETS else range(1, count + 1)
-        cases += cases_of(target, (), seeds)
+    cases = [Case(seed, target) for target, count in CANDIDATES.items() for seed in range(1, count + 1)]
     return cases + cases_of("cluster", written_scenarios())
 
 
 def _focused_candidates(missing: Iterable[Requirement]) -> list[Case]:
-    """Return candidate runs for the missing requirements, each with only the features that its requirement needs."""
-    needed = {(target, DRAWS[name].feature if name in DRAWS else name) for target, name in missing if name}
-    return [Case(seed, target, f"every_action,{name}") for target, name in sorted(needed) for seed in FOCUSED_SEEDS]
-
-
-def _varied_seeds(target: str) -> list[int]:
-    """Order the seeds of the reference model so that the first few switch on all features, rare ones included.
-
-    Only seeds with `every_action` qualify. They keep their actions when a change of the server shifts their steps.
-    """
-    drawn = {seed: setup_of(Case(seed, target)).features for seed in SETUPS}
-    return ranked({seed: frozenset((name,) for name in own) for seed, own in drawn.items() if "every_action" in own})
+    """Return narrow candidate runs, each of which focuses on one of the missing requirements."""
+    return [Case(seed, target, name) for target, name in sorted(missing) if name for seed in FOCUSED_SEEDS]
 
 
 def _measure_all(cases: Sequence[Case], jobs: int, reuse: bool) -> dict[str, Measurement]:
     OUTPUT.mkdir(parents=True, exist_ok=True)
     files = {case: OUTPUT / f"{case.name}.json" for case in cases}
     pending = [case for case in cases if not (reuse and files[case].exists())]
-    with Progress("corpus") as progress, ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
-        for done, (case, measurement) in enumerate(zip(pending, pool.map(_measure, pending), strict=True), start=1):
-            files[case].write_bytes(msgspec.json.encode(measurement))
+    results = Workers(OUTPUT, jobs, first=MEASURING).results(
+        Job(case.name, partial(run_measured, case)) for case in pending
+    )
+    by_name = {case.name: case for case in pending}
+    with Progress("corpus") as progress:
+        for done, (name, run) in enumerate(results, start=1):
+            if isinstance(run, HarnessError):
+                raise run
+            files[by_name[name]].write_bytes(msgspec.json.encode(_measurement(by_name[name], run)))
             progress.notify(f"{done} of {len(pending)} candidates")
     return {case.name: msgspec.json.decode(file.read_bytes(), type=Measurement) for case, file in files.items()}
 
 
-def _measure(case: Case) -> Measurement:
-    tracer = coverage.Coverage(data_file=None, config_file=False, include=f"{SOURCES}/*")
-    if sys.version_info >= (3, 12):
-        tracer.set_option("run:core", "sysmon")
-    with tracer.collect():
-        result = run_case(case, OUTPUT)
-    executed = tracer.get_data()
-    lines = {
-        (str(Path(file).relative_to(SOURCES)), str(line))
-        for file in executed.measured_files()
-        for line in _counted_lines(file).intersection(executed.lines(file) or ())
-    }
-    covers = features(result.reached, result.effective) | lines
+def _measurement(case: Case, run: MeasuredRun) -> Measurement:
+    result, places = run.result, _places()
+    covers = features(result.reached, result.effective) | {places[each] for each in run.executed}
     return Measurement(max(result.cpu_s, 0.01), met_by(case, result), covers, result.headline)
 
 
 @cache
-def _counted_lines(file: str) -> frozenset[int]:
-    """Return the numbers of a file's lines that count as coverage, which are those inside functions.
-
-    Other lines run on import, so they would count only for the first candidate in each process.
-    """
-    return frozenset(lines_in_functions(Path(file)))
+def _places() -> dict[int, Reached]:
+    """Return the file and the line of each of the server's statements, by its id."""
+    sources = server_sources(SOURCES).items()
+    return {
+        each.id: (file, str(each.node.lineno))
+        for file, text in sources
+        for each in statements_of(file, ast.parse(text))
+    }
 
 
 if __name__ == "__main__":

@@ -16,7 +16,10 @@ jobs:
       - uses: actions/setup-python@v5
         with: {python-version: "3.11"}
       - run: sudo ci/debian-packages fusermount3=fuse3 # for the target `crash`
-      - run: sudo env "PATH=$PATH" make search MINUTES=120 JOBS="$(nproc)"
+      - run: sudo env "PATH=$PATH" AMBERIO_CACHE_DIR=build/cache make search MINUTES=120 JOBS="$(nproc)"
+      - if: always() # the search of a pull request aims with this coverage
+        uses: actions/cache/save@v4
+        with: {path: build/cache/search, key: "search-${{ github.run_id }}"}
       - if: failure() || cancelled()
         uses: actions/upload-artifact@v4
         with: {name: found, path: integration/simulation/found}

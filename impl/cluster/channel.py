@@ -127,11 +127,16 @@ class Channel:
         if self._link is not None:
             self._link.send(kind, 0, payload)
 
-    def status(self) -> PeerStatus:
-        """Return the peer's status. An otherwise healthy peer is suspect if this channel is down or silent."""
+    def status(self, bulk: "Channel") -> PeerStatus:
+        """Return the peer's status, given that this is its control channel and `bulk` is its bulk channel.
+
+        An otherwise healthy peer is suspect if this channel is down or silent, or if `bulk` has no link to the same
+        process of the peer.
+        """
         seen, link = self._endpoint.liveness.status(self._node), self._link
         is_silent = link is None or self._endpoint.clock.monotonic_s() - link.received_s > 2 * PING_S
-        return PeerStatus("suspect", seen.incarnation) if is_silent and seen.status == "healthy" else seen
+        is_suspect = is_silent or bulk._link is None or bulk._incarnation != self._incarnation
+        return PeerStatus("suspect", seen.incarnation) if is_suspect and seen.status == "healthy" else seen
 
     def silent_s(self) -> float:
         """Return the age of the first request sent since the peer's last message, or 0 if there is none or no link."""

@@ -348,7 +348,7 @@ class Peers:
 
     def statuses(self) -> dict[str, PeerStatus]:
         """Return the status of each peer, by node id. A peer that only other nodes can reach is suspect."""
-        return {node: channel.status() for node, channel in self._control.items()}
+        return {node: channel.status(self._bulk[node]) for node, channel in self._control.items()}
 
     def silent_s(self, node: str) -> float:
         """Return for how long a peer has been silent with a request outstanding, or 0. Use this only as a hint."""

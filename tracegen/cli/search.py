@@ -72,6 +72,9 @@ Targets = Annotated[
     list[str] | None,
     _option(_DRAW, "NAME", "Search only this workload of the plug-in, or this target of `tracegen sim`.", "all"),
 ]
+Since = Annotated[
+    str, _option(_DRAW, "REVISION", "Aim at the functions of Amberio's server that have changed since this revision.")
+]
 Faults = Annotated[
     str | None, _option(_DRAW, "FAULT,...", "Draw from these faults.", "those that the plug-in declares")
 ]
@@ -124,6 +127,7 @@ def search_command(
     fail_fast: FailFast = False,
     seed: FirstSeed = None,
     target: Targets = None,
+    since: Since = "",
     faults: Faults = None,
     overlap: Overlap = None,
     files: Files = None,
@@ -142,7 +146,7 @@ def search_command(
 
     Example: tracegen search --system pysyncobj --minutes 10
              tracegen search --system mine --seed 1 --max-runs 20 --known mine/known.toml
-             tracegen search --cpu-minutes 5 --fail-fast --no-shrink --mutant my.diff
+             tracegen search --since main --cpu-minutes 5
     """
     space = SearchSpace(
         system=system or DEFAULT,
@@ -156,6 +160,7 @@ def search_command(
         seconds=seconds,
         fault_seconds=fault_seconds,
         known=read_known(known),
+        since=since,
     )
     minutes = minutes or (MINUTES if cpu_minutes is None and max_runs is None else inf)
     limits = Limits(60 * minutes, 60 * (cpu_minutes or inf), max_runs, 1 if fail_fast else inf)

@@ -73,8 +73,10 @@ class Search:
         if system.running_at and cluster:
             raise HarnessError(f"{system.name} is already running, so its runs must not overlap; leave out --cluster")
         new_strategy = pkgutil.resolve_name(system.search_strategy) if system.search_strategy else DrawnScenarios
-        self._strategy: Strategy = new_strategy(system, space)
-        self._saved = self._strategy.saved_jobs()
+        self.strategy: Strategy = new_strategy(system, space)
+        if space.since and (cluster or not self.strategy.aims):
+            raise HarnessError("--since works only with Amberio's simulator, and without --cluster; leave it out")
+        self._saved = self.strategy.saved_jobs()
         self._directory = new_run(runs, f"search-{system.name}-{space.seed}").root
         self._tests = tests or self._directory
         try:
@@ -84,14 +86,14 @@ class Search:
             raise HarnessError(
                 f"{error.filename} cannot be created: {error.strerror}; name another directory"
             ) from None
-        jobs = 1 if system.running_at else jobs or self._strategy.runs_per_core * len(os.sched_getaffinity(0))
-        self._workers = Workers(self._directory, jobs, cluster, self._strategy.first)
+        jobs = 1 if system.running_at else jobs or self.strategy.runs_per_core * len(os.sched_getaffinity(0))
+        self._workers = Workers(self._directory, jobs, cluster, self.strategy.first)
         self._begun_s: dict[str, float] = {}
         self.report = SearchReport(
             system=system.name,
             first_seed=space.seed,
             directory=str(self._directory),
-            faults=dict.fromkeys(self._strategy.faults, 0),
+            faults=dict.fromkeys(self.strategy.faults, 0),
             saved=len(self._saved),
             saved_left=[job.name for job in self._saved],
             unmatched=list(dict.fromkeys(entry.identity for entry in space.known)),
@@ -118,11 +120,11 @@ class Search:
         try:
             with _interruptible(), closing(self._workers.results(self._jobs(limits, began_s))) as results:
                 for name, result in results:
-                    outcome, now_s = self._strategy.outcome(name, result), time.monotonic()
+                    outcome, now_s = self.strategy.outcome(name, result), time.monotonic()
                     report.seconds, took_s = round(now_s - began_s, 1), now_s - self._begun_s.pop(name)
                     self._count(outcome, notify)
                     observe(outcome, took_s)
-                if report.new_findings and (self._strategy.shrinks if shrinks is None else shrinks):
+                if report.new_findings and (self.strategy.shrinks if shrinks is None else shrinks):
                     notify("shrinking the findings")
                     self._shrink()
                 report.unfinished = ""
@@ -132,12 +134,13 @@ class Search:
             report.unfinished = f"the search ended early: {error}"
         for name in self._begun_s:
             shutil.rmtree(self._directory / name, ignore_errors=True)
-        report.details = self._strategy.details()
+        summary = self.strategy.finish()
+        report.details, report.gaps, report.change = summary.details, summary.gaps, summary.change
         report.write()
         return report
 
     def _jobs(self, limits: Limits, began_s: float) -> Iterator[Job[Any]]:
-        report, jobs = self.report, chain(self._saved, islice(self._strategy.drawn_jobs(), limits.runs))
+        report, jobs = self.report, chain(self._saved, islice(self.strategy.drawn_jobs(), limits.runs))
         while (
             time.monotonic() - began_s < limits.seconds
             and report.cpu_s < limits.cpu_s
@@ -153,15 +156,15 @@ class Search:
         if not self.report.add(outcome):
             shutil.rmtree(run, ignore_errors=True)
         for finding in (each for each in self.report.new_findings if not each.test):
-            finding.test = str(self._strategy.write_test(run, finding.identity, self._tests))
-            finding.shrink_command = self._strategy.shrink_command(run, finding.identity)
+            finding.test = str(self.strategy.write_test(run, finding.identity, self._tests))
+            finding.shrink_command = self.strategy.shrink_command(run, finding.identity)
             self.report.write()
             notify(f"found in {run}: {finding.identity}")
 
     def _shrink(self) -> None:
         """Shrink the findings on this machine, one at a time, because several may share a run or a test."""
         for finding in self.report.new_findings:
-            job = self._strategy.shrinking(self._directory / finding.kept[0], finding.identity, Path(finding.test))
+            job = self.strategy.shrinking(self._directory / finding.kept[0], finding.identity, Path(finding.test))
             for _, result in replace(self._workers, cluster=None).results([job] if job else []):
                 finding.shrunk = f"not shrunk: {result}" if isinstance(result, HarnessError) else result
 

@@ -1,6 +1,8 @@
 """The result of a search: its runs grouped by finding, the sum of their coverage, and the verdict on all of them."""
 
 from collections.abc import Iterator, Mapping
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -15,7 +17,7 @@ from checker.scope import Scope, counted
 from checker.terminal import printable
 from checker.untrusted import replace_file
 from checker.verdict import TRACE, Anomaly, Check, KnownAnomalies, Status, Verdict
-from tracegen.search.strategy import Outcome, Result
+from tracegen.search.strategy import ChangeCoverage, Outcome, Result
 
 K = TypeVar("K")
 SEARCH_FILE: Final = "search.json"
@@ -51,6 +53,7 @@ class SearchFinding(RunGroup, kw_only=True):
         found_s: The time from the start of the search until the first of these runs had been checked.
         reason: The reason in the file of known findings, or "" for a new finding.
         unchecked_events: The number of trace events that were not checked behind a known finding.
+        cause: The `Outcome.cause` of the first run of a new finding.
         test: The file that repeats the first run of a new finding.
         shrunk: A sentence on how far that file was shrunk, or "" if that was not tried.
     """
@@ -59,6 +62,7 @@ class SearchFinding(RunGroup, kw_only=True):
     found_s: float
     reason: str = ""
     unchecked_events: int = 0
+    cause: str = ""
     test: str = ""
     shrink_command: str = ""
     shrunk: str = ""
@@ -78,7 +82,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
         faults: The number of faults that took effect, by kind.
         coverage: The number of accepted events in all runs, by kind and then by branch.
         actions: Whether an accepted trace is known to have taken each action in the spec's next-state relation.
-        details: The figures of `Strategy.details`.
+        details, gaps, change: The fields of the strategy's `Summary`.
     """
 
     status: Status = "unchecked"
@@ -102,6 +106,8 @@ class SearchReport(msgspec.Struct, kw_only=True):
     actions: dict[str, bool] = {}
     scope: Scope = msgspec.field(default_factory=Scope)
     details: dict[str, dict[str, float]] = {}
+    gaps: list[str] = []
+    change: ChangeCoverage | None = None
 
     @property
     def runs(self) -> int:
@@ -122,7 +128,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
         self._add_coverage(verdict)
         for key, limit in {gist(each): each for each in verdict.limits}.items():
             self.limits.setdefault(key, RunGroup(text=limit.partition("\n")[0])).add(outcome.name)
-        groups: list[RunGroup] = [self._finding(example) for example in verdict.findings.values()]
+        groups: list[RunGroup] = [self._finding(example, cause=outcome.cause) for example in verdict.findings.values()]
         for known in verdict.known:
             groups.append(finding := self._finding(known.example, known.reason))
             finding.unchecked_events += known.unchecked_events
@@ -171,17 +177,20 @@ class SearchReport(msgspec.Struct, kw_only=True):
             "faults": _counts(self.faults) or "none took effect",
             "coverage": self._coverage_text(),
             "limits": "\n".join(self._limit_lines()),
+            "change": "\n".join(_change_lines(self.change)) if self.change else "",
             "report": str(Path(self.directory, SEARCH_FILE)),
             "verdict": self._last_line(),
         }
         summary = "\n".join(summary_line(label, text) for label, text in rows.items() if text)
         return printable("\n\n".join(filter(None, [*map(self._described, self.findings), *errors, details, summary])))
 
-    def _finding(self, example: Anomaly, reason: str = "") -> SearchFinding:
+    def _finding(self, example: Anomaly, reason: str = "", cause: str = "") -> SearchFinding:
         for each in self.findings:
             if (each.identity, each.reason) == (example.identity, reason):
                 return each
-        new = SearchFinding(text=example.explanation, identity=example.identity, found_s=self.seconds, reason=reason)
+        new = SearchFinding(
+            text=example.explanation, identity=example.identity, found_s=self.seconds, reason=reason, cause=cause
+        )
         self.findings.append(new)
         return new
 
@@ -213,6 +222,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
             "known" if finding.reason else "finding": str(finding.identity),
             "runs": f"{finding.runs} of {self.runs}, the first after {finding.found_s:.0f} s",
             "reason": finding.reason,
+            "cause": finding.cause,
             "example": "" if finding.reason else "\n".join(_first(lines, EXPLANATION_LINES_MAX)),
             "report": next((str(path) for path in (run / REPORT_FILE, run) if path.exists()), ""),
             "test": finding.test,
@@ -252,9 +262,18 @@ class SearchReport(msgspec.Struct, kw_only=True):
             f"{self.crashes.text} in {counted(self.crashes.runs, 'run')}, such as {self.crashes.kept[0]}"
             if self.crashes.runs
             else "",
+            self.change.clause() if self.change else "",
+            *self.gaps,
             *verdict.reasons,
         )
         return self.scope.qualified(f"{heading(verdict)}: {'; '.join(filter(None, parts))}")
+
+
+def _change_lines(change: ChangeCoverage) -> Iterator[str]:
+    yield f"{counted(change.lines, 'line')} in {counted(len(change.functions), 'function')} since {change.base[:10]}"
+    for label, places in (("not measured", change.not_measured), ("not executed", change.not_executed)):
+        for file, own in groupby((place.partition(":") for place in places), key=itemgetter(0)):
+            yield f"{label}: {file}:{', '.join(line for *_, line in own if line)}".removesuffix(":")
 
 
 def _add_counts(sums: dict[K, int], counts: Mapping[K, int]) -> None:

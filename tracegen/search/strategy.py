@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from checker.identity import Identity
 from checker.known import KnownFinding
+from checker.scope import counted
 from checker.verdict import Verdict
 from tracegen.search.workers import Job
 
@@ -32,6 +33,7 @@ class SearchSpace:
         seconds: The planned duration of each run's load.
         fault_seconds: The usual duration of a fault, around which each run draws its own.
         known: The findings that do not refuse a run.
+        since: A Git revision. The search aims at the code that has changed since then.
     """
 
     system: str
@@ -45,6 +47,7 @@ class SearchSpace:
     seconds: float | None = None
     fault_seconds: float | None = None
     known: Sequence[KnownFinding] = ()
+    since: str = ""
 
     @property
     def sets_rotation(self) -> bool:
@@ -63,6 +66,7 @@ class Outcome:
         faults: The number of faults that took effect, by kind.
         may_be_inadequate: Whether the search may succeed although this run has tested too little for a verdict.
         has_crash: Whether a node has ended by itself. That alone is a finding only if `System.exits_cleanly` is true.
+        cause: A sentence on whether the change at which the search aims has caused the run's findings.
     """
 
     name: str
@@ -71,12 +75,51 @@ class Outcome:
     cpu_s: float = 0.0
     may_be_inadequate: bool = False
     has_crash: bool = False
+    cause: str = ""
 
     @property
     def result(self) -> Result:
         if self.verdict.status == "unchecked":
             return "inadequate" if self.may_be_inadequate else "unchecked"
         return "known" if self.verdict.status == "accepted" and self.verdict.known else self.verdict.status
+
+
+@dataclass(frozen=True)
+class ChangeCoverage:
+    """How much of a change the runs of a search have executed. A line is the first of a statement, as "file:number".
+
+    Attributes:
+        base: The commit with which the code was compared.
+        lines: The number of changed lines in `functions`.
+        not_executed: Those of these lines that no run of this search has executed.
+        not_measured: The changed lines and files outside functions.
+    """
+
+    base: str
+    functions: list[str]
+    lines: int
+    not_executed: list[str]
+    not_measured: list[str]
+
+    def clause(self) -> str:
+        """Return the words about the change for the last line of the search's report."""
+        executed = f"{self.lines - len(self.not_executed)} of {counted(self.lines, 'changed line')} executed"
+        outside = f", {counted(len(self.not_measured), 'change')} outside functions not measured"
+        return (executed if self.lines else "no function to aim at") + (outside if self.not_measured else "")
+
+
+@dataclass
+class Summary:
+    """What a strategy adds to the report at the end of a search.
+
+    Attributes:
+        details: Figures by row and then by column.
+        gaps: A clause for the report's last line on each kind of check that was skipped.
+    """
+
+    details: dict[str, dict[str, float]] = field(default_factory=dict)
+    gaps: list[str] = field(default_factory=list)
+    change: ChangeCoverage | None = None
 
 
 class Strategy(ABC):
@@ -93,6 +136,8 @@ class Strategy(ABC):
     """The default number of runs at a time for each core."""
     shrinks: bool = False
     """Whether shrinking is cheap enough to be the default."""
+    aims: bool = False
+    """Whether the strategy supports `SearchSpace.since`."""
 
     def saved_jobs(self) -> Sequence[Job[Any]]:
         """Return the jobs that run first, all of which must get a verdict for the search to succeed."""
@@ -103,7 +148,7 @@ class Strategy(ABC):
         """Yield a job for each further run. A job leaves a directory with its own name if its run is not accepted."""
 
     @abstractmethod
-    def outcome(self, name: str, result: Any) -> Outcome:
+    def outcome(self, name: str, result: Any, /) -> Outcome:
         """Return the outcome of the named job, given what its function has returned, or a `HarnessError`."""
 
     @abstractmethod
@@ -118,6 +163,6 @@ class Strategy(ABC):
         """Return the shell command that shrinks a finding of a run later, or "" if there is none."""
         return ""
 
-    def details(self) -> dict[str, dict[str, float]]:
-        """Return further figures for the report, by row and then by column."""
-        return {}
+    def finish(self) -> Summary:
+        """End the search, even an interrupted one, and return the strategy's part of the report."""
+        return Summary()

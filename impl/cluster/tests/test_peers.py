@@ -162,6 +162,16 @@ def test_without_a_connection_the_response_is_an_error_at_once() -> None:
     play(scenario)
 
 
+def test_a_peer_is_suspect_while_its_bulk_link_is_down() -> None:
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        await until(lambda: peers.statuses()["n2"].status == "healthy")
+        peers.distrust("n2", "a part was corrupted")
+        await until(lambda: peers.statuses()["n2"].status == "suspect")
+        await until(lambda: peers.statuses()["n2"].status == "healthy")
+
+    play(scenario)
+
+
 def test_peers_come_back_by_themselves_after_the_other_node_restarted() -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         await until(lambda: peers.statuses()["n2"].incarnation == 1)

@@ -38,7 +38,7 @@ from impl.origin.exclusive.refusals import OriginQuarantine
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
 from impl.protocol.messages import Read, State
-from impl.protocol.operations import Admit, Amend, Condition, Delete, Import, Mark, Put, Write
+from impl.protocol.operations import Admit, Amend, Assign, Condition, Delete, Import, Mark, Put, Write
 from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import Clearance
 from impl.protocol.tiering import Seen, is_conflict
@@ -88,6 +88,8 @@ class Conflicts:
             raise gone from None
         if head.deleted:
             await self._coordinator.run(path, Admit(seen.etag or "", head.generation))
+            if head.marker:  # which may have no origin yet
+                await self._coordinator.run(path, Assign(head.origin, head.generation))
         else:  # a new generation, as this one may be recorded as shipped
             terms = OriginTerms(origin_etag=seen.etag or "")
             await self._run(path, head, Amend(version=head.version, attributes=head.attributes, terms=terms))
@@ -165,6 +167,11 @@ class Conflicts:
 
     async def _in_conflict(self, path: str) -> tuple[Head, Seen]:
         head = await self._reader.head(path)
+        if head is not None and head.marker and await self._resolver.find(path, head) is None:
+            # A delete marker from before the attachment or move is not shipped, but it hides the origin's object.
+            if head.origin:
+                await self._coordinator.run(path, Assign("", head.generation))
+            head = replace(head, origin=(await self._resolver.route(path)).origin_for(path))
         if head is not None and head.origin:
             was_shipped = await self._was_shipped(path, head)
             if _has_changed(head, seen := await self._shipper.seen(path, head), was_shipped):

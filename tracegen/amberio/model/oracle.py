@@ -24,7 +24,7 @@ class Mismatch(Exception):
     """
 
     def __init__(self, step: Step, text: str) -> None:
-        super().__init__(f"{step!r:.1000}: {text}")
+        super().__init__(f"{step.name}: {text.rstrip()} (in {step!r:.1000})")
         self.kind = step.operation, text.partition(" is ")[0].rpartition(".")[2][:40]
 
 

@@ -93,8 +93,8 @@ class _Finder(importlib.abc.MetaPathFinder):
         is_of_program = fullname.partition(".")[0] in self._packages and "tests" not in fullname.split(".")
         if not is_of_program and fullname.rpartition(".")[2] not in self._names:
             return None
-        for finder in sys.meta_path:
-            spec = None if finder is self else finder.find_spec(fullname, path, target)
+        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
+            spec = finder.find_spec(fullname, path, target)
             if spec is not None:
                 origin = f"/{spec.origin}"
                 own = [change for change in self._changes if origin.endswith(f"/{change['file']}")]

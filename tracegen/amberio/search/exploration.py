@@ -1,34 +1,48 @@
 """The search of Amberio in the simulator, which runs cases of many targets and writes a pytest module for each finding.
 
-`budget.py` chooses the target of the next run, and `guidance.py` its case.
+`profiles.py` chooses the runs of an undirected search, and `aiming` those of a search that aims at a change.
 """
 
 import signal
+import tempfile
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import count, takewhile
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
 from checker.identity import Identity
-from checker.verdict import Verdict, run_check
+from checker.scope import counted
+from checker.verdict import RUN, Check, KnownAnomalies, Verdict, run_check
+from tracegen.amberio.cluster.checking import own_cpu_s
+from tracegen.amberio.mutants.catalogue import SOURCES, changes_of
 from tracegen.amberio.mutants.process import first_line, mutants_here
-from tracegen.amberio.search.budget import USUAL_RUN_S, TargetTotals, next_target
+from tracegen.amberio.search.aiming.aim import Aim, relevant_statements
+from tracegen.amberio.search.aiming.base import OnBase, export, replay_on_base
+from tracegen.amberio.search.aiming.change import Change
+from tracegen.amberio.search.aiming.index import RUNS_MAX, CoverageIndex, IndexedRun
+from tracegen.amberio.search.aiming.statements import MEASURING, take_executed
 from tracegen.amberio.search.crossing import CrossedScenarios, DrawnRotations
-from tracegen.amberio.search.guidance import Guide
-from tracegen.amberio.search.regression import shrunk_source, write_test
+from tracegen.amberio.search.profiles import traits_of, undirected
+from tracegen.amberio.search.regression import failure_of, shrunk_source, write_test
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.targets.case import Case, RunResult
+from tracegen.amberio.targets.model import WITHOUT_TLC
 from tracegen.amberio.targets.table import TARGETS, find_target
 from tracegen.backends.child import ChildDied
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import System
-from tracegen.search.strategy import Outcome, SearchSpace, Strategy
+from tracegen.search.strategy import ChangeCoverage, Outcome, SearchSpace, Strategy, Summary
 from tracegen.search.workers import Job
 
 CALL_S_MAX: Final = 900
 """The time limit for one run, or for shrinking one run, after which its worker process is ended."""
+CRASHED_RUN_S: Final = 4.0
+"""The processor time that is counted for a run whose process has died."""
+NOT_REPLAYED: Final = "it is not known whether the change caused this: the run was not repeated on the base revision"
 
 Result = TypeVar("Result")
 
@@ -40,50 +54,84 @@ def strategy_for(system: System, space: SearchSpace) -> Strategy:
     return Exploration(space) if space.backend in (None, "sim") else CrossedScenarios(system, space)
 
 
-class Exploration(Strategy):
-    """A coverage-guided choice of cases from several simulator targets.
+class MeasuredRun(NamedTuple):
+    """The result of a run, the ids of the statements that it has executed, and what a failure did on the base."""
 
-    The constructor raises `HarnessError` if a target does not exist, or if an option does not apply.
+    result: RunResult
+    executed: frozenset[int] = frozenset()
+    on_base: OnBase | None = None
+
+
+class Exploration(Strategy):
+    """A search with short runs of several simulator targets, which may aim at the change since a revision.
+
+    The constructor raises `HarnessError` if a target or the revision does not exist, or if an option does not apply.
+
+    Attributes:
+        coverage: The statements that this search's own runs have executed.
+        exercised, errors: The unions of those fields of all `RunResult`s.
     """
 
     shrinks = True
+    aims = True
 
     def __init__(self, space: SearchSpace) -> None:
         if space.known or space.options.keys() - {"mutant"}:
             raise HarnessError("--known and --set do not apply to Amberio's simulator; use --backend process")
-        mutants = space.options.get("mutant", "").splitlines()
-        for name in space.targets:
+        mutants, targets = space.options.get("mutant", "").splitlines(), list(space.targets or TARGETS)
+        for name in targets:
             find_target(name)
-        self.first = first_line(mutants)
-        self._totals = {target: TargetTotals() for target in space.targets or TARGETS}
-        self._guide = Guide(space.seed)
-        self._running: dict[str, Case] = {}
+        self.first = f"{first_line(mutants)}; {MEASURING}"
+        self.coverage, self.exercised, self.errors = CoverageIndex(), set[str](), set[tuple[str, str]]()
+        self._space = space
+        self._totals = {name: defaultdict[str, float](int) for name in targets}
+        self._runnable = set(targets)
+        self._undirected = undirected(space.seed, targets)
+        self._running: dict[str, tuple[int, Case]] = {}
         self._failed: dict[str, tuple[Case, RunResult]] = {}
         self._shrunk: set[str] = set()
+        self._caused: set[Identity] = set()
+        self._base = tempfile.TemporaryDirectory(prefix="amberio-base-")
+        self._change = Change.since(space.since, SOURCES, changes_of(mutants)) if space.since else None
+        self._aim = None
+        if self._change:
+            export(SOURCES, self._change.base, Path(self._base.name))
+            if functions := self._change.functions:
+                index = CoverageIndex.cached(relevant_statements(functions))
+                self._aim = Aim(functions, index, targets, self._undirected)
 
-    def drawn_jobs(self) -> Iterator[Job[RunResult]]:
-        while target := next_target(self._totals, [case.target for case in self._running.values()]):
-            case = self._guide.next_case(target)
-            self._running[case.name] = case
-            yield Job(case.name, partial(_run, case))
+    def drawn_jobs(self) -> Iterator[Job[MeasuredRun]]:
+        for seed in takewhile(lambda _: self._runnable, count(self._space.seed)):
+            profile = self._aim.profile(seed) if self._aim else next(self._undirected)
+            if profile.target in self._runnable:
+                case = profile.case(seed)
+                self._running[case.name] = seed, case
+                base = _Base(self._space.since, Path(self._base.name), frozenset(self._caused))
+                yield Job(case.name, partial(_run, case, base if self._change else None))
 
-    def outcome(self, name: str, result: RunResult | HarnessError) -> Outcome:
-        case = self._running.pop(name)
-        totals = self._totals[case.target]
-        if isinstance(result, ChildDied):
-            finding = f"the run crashed its process, or did not end within {CALL_S_MAX} s: {result}"
-            result = replace(RunResult.of([finding]), case=name, seed=case.seed, cpu_s=USUAL_RUN_S)
+    def outcome(self, name: str, run: MeasuredRun | HarnessError) -> Outcome:
+        seed, case = self._running.pop(name)
+        if isinstance(run, ChildDied):
+            finding = f"the run crashed its process, or did not end within {CALL_S_MAX} s: {run}"
+            run = MeasuredRun(replace(RunResult.of([finding]), case=name, seed=case.seed, cpu_s=CRASHED_RUN_S))
             self._shrunk.add(name)  # the shrinker would crash or hang, too
-        elif isinstance(result, HarnessError):
-            totals.error = f"{case.target} could not be run: {result}"
-            return Outcome(name, Verdict(checks=[run_check((), [totals.error])]))
-        totals.add(result.cpu_s, self._guide.report(case, result), has_failed=bool(result.found))
+        elif isinstance(run, HarnessError):
+            self._runnable.discard(case.target)
+            return Outcome(name, Verdict(checks=[run_check((), [f"{case.target} could not be run: {run}"])]))
+        self._count(seed, case, run)
+        result, verdict, on_base = run.result, run.result.verdict, run.on_base
         if result.found:
             self._failed[name] = case, result
-        return Outcome(name, result.verdict, result.effective, result.cpu_s, may_be_inadequate=True)
+        if on_base and on_base.result == "same":
+            verdict = _as_known(verdict, on_base.text)
+        elif on_base and on_base.result == "passes":
+            self._caused.update(verdict.findings)
+        cause = on_base.text if on_base else NOT_REPLAYED if self._change else ""
+        return Outcome(name, verdict, result.effective, result.cpu_s, may_be_inadequate=True, cause=cause)
 
     def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:
-        return write_test(*self._failed[run.name], directory)
+        case, result = self._failed[run.name]
+        return write_test(case, replace(result, kept=str(run)), directory)
 
     def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[str] | None:
         if run.name in self._shrunk:  # all findings of a run share one test
@@ -91,15 +139,67 @@ class Exploration(Strategy):
         self._shrunk.add(run.name)
         return Job(run.name, partial(_shrink, *self._failed[run.name], test.parent))
 
-    def details(self) -> dict[str, dict[str, float]]:
-        return {
-            name: {"runs": own.runs, "failures": own.failures, "CPU-seconds": own.cpu_s, "new coverage": own.coverage}
-            for name, own in self._totals.items()
-        }
+    def finish(self) -> Summary:
+        self.coverage.save()
+        self._base.cleanup()
+        summary = Summary({name: dict(own) for name, own in self._totals.items()})
+        if skipped := int(sum(own[WITHOUT_TLC] for own in self._totals.values())):
+            summary.gaps.append(f"TLC did not check {counted(skipped, 'run')} on one node")
+        if change := self._change:
+            summary.change = ChangeCoverage(
+                base=change.base,
+                functions=[f"{each.file}: {each.name}" for each in change.functions],
+                lines=len(change.not_executed(set())),
+                not_executed=change.not_executed(self.coverage.executing.keys()),
+                not_measured=change.unmeasured,
+            )
+        return summary
+
+    def _count(self, seed: int, case: Case, run: MeasuredRun) -> None:
+        result, totals = run.result, self._totals[case.target]
+        totals["runs"] += 1
+        totals["failures"] += bool(result.found)
+        totals["CPU-seconds"] += result.cpu_s
+        totals[WITHOUT_TLC] += result.counts.get(WITHOUT_TLC, 0)
+        self.exercised |= result.exercised
+        self.errors |= result.errors
+        indexed = IndexedRun(case.target, traits_of(case), result.cpu_s)
+        if len(self.coverage.runs) < RUNS_MAX or not self.coverage.executing.keys() >= run.executed:
+            self.coverage.add(indexed, run.executed)
+        if self._aim:
+            self._aim.learn(seed, indexed, run.executed)
 
 
-def _run(case: Case, runs: Path) -> RunResult:
-    return _with_alarm(run_case, case, runs, mutants_here())
+class _Base(NamedTuple):
+    """The base revision's name and exported tree, and the findings that the change is already known to cause."""
+
+    name: str
+    tree: Path
+    caused: frozenset[Identity]
+
+
+def _as_known(verdict: Verdict, reason: str) -> Verdict:
+    known = [
+        KnownAnomalies(identity, reason, 1, each.event.unchecked_events if each.event else 0, each)
+        for identity, each in verdict.findings.items()
+    ]
+    return Verdict(checks=[Check(RUN, known=known)])
+
+
+def run_measured(case: Case, runs: Path) -> MeasuredRun:
+    """Run a case in a worker process that has begun with `MEASURING`. A failed run is kept below `runs`."""
+    return MeasuredRun(_with_alarm(run_case, case, runs, mutants_here()), take_executed())
+
+
+def _run(case: Case, base: _Base | None, runs: Path) -> MeasuredRun:
+    result, executed, _ = run_measured(case, runs)
+    if not base or base.caused.issuperset(result.verdict.findings):
+        return MeasuredRun(result, executed)
+    began_s = own_cpu_s()
+    (directory := runs / case.name).mkdir(exist_ok=True)
+    test = write_test(case, result, directory)
+    on_base = replay_on_base(test, _with_alarm(failure_of, test.read_text(encoding="utf-8")), base.tree, base.name)
+    return MeasuredRun(replace(result, cpu_s=result.cpu_s + own_cpu_s() - began_s), executed | take_executed(), on_base)
 
 
 def _shrink(case: Case, result: RunResult, tests: Path, runs: Path) -> str:

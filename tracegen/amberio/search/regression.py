@@ -25,7 +25,8 @@ from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.search.shrink.shrinking import BUDGET_S, shrink
 from tracegen.amberio.search.tally import failure_lines
-from tracegen.amberio.targets.case import Case, RunResult, SequencePlan
+from tracegen.amberio.sequences.workload import TEST_FILE
+from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import find_target
 from tracegen.core.ddmin import ddmin
 from tracegen.core.errors import HarnessError
@@ -38,19 +39,18 @@ RUNS: Final = Path("runs/regressions")
 COMMENT_COLUMNS: Final = 118
 
 
-def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "", plan: SequencePlan | None = None) -> None:
+def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "") -> None:
     """Simulate one seed of a target, and assert that the run passes. Generated regression tests call this.
 
     Args:
         target: The name of the simulator target.
         seed: The seed of the run.
         scenario: A scenario or its name, or "" to let the seed decide.
-        plan: The plan with which a search generated a sequence of the reference model, if it used one.
 
     Raises:
         AssertionError: The run failed. The message lists the first findings.
     """
-    result = run_case(Case(seed, target, scenario, plan=plan), RUNS, mutants_here())
+    result = run_case(Case(seed, target, scenario), RUNS, mutants_here())
     if result.found:
         raise AssertionError("\n".join(failure_lines(result)))
 
@@ -72,10 +72,10 @@ def write_test(case: Case, result: RunResult, directory: Path, source: str = "")
 
     `source` is the code of a shrunk test. If it is "", the test repeats the whole run.
     """
-    source = source or _whole_source(case)
+    source = source or _whole_source(case, result)
     finding = "".join(filter(str.isprintable, result.headline))
     lines = [f"`tracegen search` found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
-    file = directory / f"test_{re.sub('[^a-z0-9]', '_', case.name)}.py"
+    file = directory / f"test_{re.sub('[^a-z0-9]', '_', case.name.lower())}.py"
     # The first two lines are fixed, because Python would read a finding with "coding:" there as an encoding.
     file.write_text(
         "# A regression test.\n" + "".join(f"# {line}\n" for line in lines) + "\n" + source, encoding="utf-8"
@@ -88,30 +88,31 @@ def shrunk_source(case: Case, result: RunResult) -> str:
 
     The test has been run once and seen to fail. The calling process must have the same mutants as the run.
     """
-    return next((source for source in _candidates(case, result) if source and fails(source)), "")
+    return next((source for source in _candidates(case, result) if source and failure_of(source)), "")
 
 
-def fails(source: str) -> bool:
-    """Execute the only test in a regression module's source, and return whether it raises `AssertionError`."""
+def failure_of(source: str) -> str:
+    """Execute the only test in a regression module's source. Return its message, which is empty if it passes."""
     with tempfile.TemporaryDirectory() as scratch:
         (file := Path(scratch, "regression.py")).write_text(source, encoding="utf-8")
         (test,) = (value for name, value in runpy.run_path(str(file)).items() if name.startswith("test_"))
         try:
             with chdir(scratch):
                 test()
-        except AssertionError:
-            return True
-    return False
+        except AssertionError as error:
+            return str(error) or repr(error)
+    return ""
 
 
-def _whole_source(case: Case) -> str:
-    if isinstance(case.scenario, AmberioScenario):
-        return _scenario_source(case.target, replace(case.scenario, seed=case.seed))
+def _whole_source(case: Case, result: RunResult) -> str:
+    """Return a test of a whole run. It lists the steps or the scenario, if any, so that it needs no generator."""
+    if result.kept and (steps := Path(result.kept, TEST_FILE)).exists():
+        return steps.read_text(encoding="utf-8")
+    scenario = case.scenario or find_target(case.target).drawn_scenario(case.seed)
+    if isinstance(scenario, AmberioScenario):
+        return _scenario_source(case.target, replace(scenario, seed=case.seed))
     imports, arguments = f"from {__name__} import replay_seed\n", f"{case.target!r}, {case.seed}"
-    if case.plan:
-        imports += f"from {SequencePlan.__module__} import SequencePlan\n"
-        arguments += f", plan={case.plan!r}"
-    elif case.scenario:
+    if case.scenario:
         arguments += f", {case.scenario!r}"
     return f"{imports}\n\ndef test_seed() -> None:\n    replay_seed({arguments})\n"
 

@@ -129,7 +129,7 @@ class SearchTally:
             "tlc": {"checked": self.checked},
             "reached": {"tuples": len(self.reached), "never": self.never_reached, "runs": self.runs_with_actions()},
             "failures": [
-                msgspec.structs.replace(result, reached=frozenset(), goals=frozenset()) for result in self.failing
+                msgspec.structs.replace(result, reached=frozenset(), errors=frozenset()) for result in self.failing
             ],
         }
 

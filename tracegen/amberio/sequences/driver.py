@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NoReturn
 
+from impl.cluster.channel import PING_S
 from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.cluster.scripting import BrokenPromise
 from tracegen.amberio.model.oracle import Mismatch, Observation, Oracle, check_late_retry, predict
@@ -27,6 +28,7 @@ from tracegen.amberio.sequences.actions.table import (
     LAZY,
     ONLINE,
     SCRIPTS,
+    UNOBTRUSIVE,
     awaits_action,
 )
 from tracegen.amberio.sequences.draws.faults import nemesis_of
@@ -46,6 +48,8 @@ THINK_S: Final = 0.1
 """The pause between steps during a background operator action, so that steps occur in all its phases."""
 HEALED_S: Final = 3.0
 """The time within which replicas discover a write that only one of them has accepted."""
+NOTICED_S: Final = 2 * PING_S
+"""The time for which a node may still call a peer healthy whose process is gone. A power cut closes no connections."""
 EVENTS_S: Final = 0.3
 """The usual limit on the time for which a step waits for its trace event (`Step.at_event`)."""
 LONG_WAITS_MAX: Final = 4
@@ -78,6 +82,7 @@ class Driver:
         self._oracle = Oracle(setup.initial_state())
         self._background: dict[str, asyncio.Task[None]] = {}
         self._long_waits = 0
+        self._noticed_at_s = 0.0
         self._last_write: Observation | None = None
 
     @property
@@ -221,6 +226,8 @@ class Driver:
         await self._await_jobs(loss)
         for step in self._oracle.distinguishing_reads():
             await self._observe([step])
+        for step in exclusive.admitting_reads(self.state):
+            await self._observe([step])
         for step in writes:
             await self._read_subject_of(step)
 
@@ -242,16 +249,22 @@ class Driver:
 
     async def _act(self, step: Step) -> None:
         is_online = step.name in ALWAYS_ONLINE or (step.name in ONLINE and len(self.state.nodes) >= 3)
-        await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
+        if step.name not in UNOBTRUSIVE:
+            await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
         if predict(self.state, step).state is None:
             return  # the manual does not allow it now
         if step.name in SCRIPTS:
             for each in list(SCRIPTS[step.name](self.state, step)):
                 await (self._act(each) if each.api == "operator" else self._request([each]))
             self.requests.observed.append(Observation(step, Reply()))
-            await self._check_all()
+            if step.name not in UNOBTRUSIVE:
+                await self._check_after_action()
             return
         action = ACTIONS[step.name](ModelOperator(self.deployment, self.requests, self.state), **step.parameters)
+        if step.name in UNOBTRUSIVE:
+            await action
+            self.requests.observed.append(Observation(step, Reply()))
+            return
         self._background[ACTION] = asyncio.ensure_future(action)
         if not is_online:
             await self._background[ACTION]
@@ -260,6 +273,8 @@ class Driver:
         self.requests.observed.append(done := Observation(step, Reply()))
         self._oracle.observe([done])
         await self._await_jobs(step)
+        for each in exclusive.admitting_reads(self.state) if step.name == "LoseSite" else ():
+            await self._observe([each])
         for each in exclusive.read_back(self.state) if step.name in LAZY else ():
             await self._observe([each])
 
@@ -282,6 +297,8 @@ class Driver:
         if fault.spec.nemesis == OriginAlter.name:
             self.requests.is_origin_altering = False
         if injected.took_effect:
+            if self.state.nodes[1:] and not NEMESES[fault.spec.nemesis].breaks_links:
+                self._noticed_at_s = asyncio.get_running_loop().time() + NOTICED_S
             self.requests.observed.append(Observation(step, Reply()))
         if problem:
             raise BrokenPromise(problem)
@@ -290,10 +307,16 @@ class Driver:
         for kind in filter(self._background.__contains__, kinds):
             await self._background.pop(kind)
             if kind == ACTION:
-                await self._check_all()
+                await self._check_after_action()
+
+    async def _check_after_action(self) -> None:
+        if "one_read_back" not in self.state.features:
+            await self._check_all()
 
     async def _check_all(self) -> None:
         await self._join(LINKS)
+        if (left_s := self._noticed_at_s - asyncio.get_running_loop().time()) > 0:
+            await asyncio.sleep(left_s)
         for check in CLAIMS:  # first, as reads repair what they find
             await check(ModelOperator(self.deployment, self.requests, self.state))
         for step in self._oracle.read_back():

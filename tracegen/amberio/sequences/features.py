@@ -6,6 +6,7 @@ Leaving most features out of each run finds more bugs than having all in every o
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from enum import Flag, auto
 from typing import Any, Final, NamedTuple
 
 from tracegen.amberio.cluster.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S, Sections, merged
@@ -29,7 +30,7 @@ DURABLE: Final = {"engine": "sqlite"}
 """The `shape` of a feature that restarts nodes. Without it, a single node keeps everything in memory."""
 MACHINES: Final = ("n1", "n2", "n3", "n4")
 """The nodes of a run with the feature `membership` or `resizing`. Any that are not members are spares."""
-DISKS: Final = 4
+DISKS_PER_NODE: Final = 4
 """The number of disks per node with the feature `disk_changes`: one more than a single node's code needs."""
 FENCE_LEASE_S: Final = 2.0
 DOMAIN: Final = "s3.test"
@@ -62,144 +63,240 @@ LOG: Final[Sections] = {
     },
     "storage": {"wal": {"segment_bytes": 100_000}},
 }
+SHORT_PAGES: Final[Sections] = {
+    "advanced": {
+        **dict.fromkeys(("list_page_paths", "versions_page_paths", "scan_page_rows", "job_page_rows"), 3),
+        **{"seek_page_paths": 2, "scan_deletions_max": 2, "scan_bytes_max": 1600},
+    }
+}
+NO_MEMORY_CACHES: Final[Sections] = {
+    "limits": {"cache_bytes": 2},
+    "advanced": {"hot_pieces_bytes_max": 0, "shard_lookups_max": 0, "cache_memory_bytes": 1},
+}
+"""The configuration that sends reads to the disks, so that they notice what a collector has wrongly deleted."""
+
+
+class Subject(Flag):
+    """A part of the server's state. Two features can interfere with each other if they touch the same part."""
+
+    BODIES = auto()
+    """The bytes of objects, and how they are cut into parts."""
+    VERSIONS = auto()
+    """The keys and versions that exist."""
+    PROPERTIES = auto()
+    """The headers, tags, locks and other attributes of a version."""
+    BUCKETS = auto()
+    """The buckets that exist, and their settings."""
+    RIGHTS = auto()
+    """The identities, and what each of them may do."""
+    ORIGIN = auto()
+    """The contents of a default or exclusive origin."""
+    CACHE = auto()
+    """The cached copies of a shared origin's objects."""
+    DISKS = auto()
+    """The copies that each node and each disk holds."""
+    TABLES = auto()
+    VOLUMES = auto()
+
+
+BODIES, VERSIONS, PROPERTIES, BUCKETS, RIGHTS, ORIGIN, CACHE, DISKS, TABLES, VOLUMES = Subject
+OBJECTS: Final = BODIES | VERSIONS | PROPERTIES
+NOTHING: Final = Subject(0)
+EVERYTHING: Final = ~NOTHING
 
 
 class Feature(NamedTuple):
-    """An optional aspect of a generated run, such as versioning or faults.
+    """An optional aspect of a generated run, such as versioning or faults. `narrow.py` derives short runs from it.
 
     Attributes:
-        share: The probability that a seed selects the feature.
+        touches: The state that the feature reads or changes.
+        share: The probability that a long run has the feature.
         sections: The settings that the feature adds to the nodes' configuration.
-        is_configured: Whether the feature applies to all requests of a run, and not just to the steps that use it.
         needs: The features that the run must also have. They must come earlier in `FEATURES`.
         excludes: The features that the run must not have. They must come earlier in `FEATURES`.
+        shape: The fields of `ClusterShape` that the feature overrides.
+        prepare: The operations without which the feature has little effect. A narrow run begins with them.
+        wants: Features of which a narrow run gets one, because this feature has little effect without any of them.
     """
 
+    touches: Subject
     share: float = 0.4
     sections: Sections = NO_SECTIONS
-    is_configured: bool = False
     needs: tuple[str, ...] = ()
     excludes: tuple[str, ...] = ()
     nodes_min: int = 1
     shape: Mapping[str, Any] = NO_SECTIONS
-    """The fields of `ClusterShape` that the feature overrides."""
+    prepare: tuple[str, ...] = ()
+    wants: tuple[str, ...] = ()
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
     # -- clients and faults
-    "retries": Feature(),
-    "concurrency": Feature(0.6),
-    "phases": Feature(0.6, is_configured=True),
-    "reads_after_writes": Feature(0.5, is_configured=True),
-    "locality": Feature(0.3),
-    "every_action": Feature(0.3, is_configured=True),  # each permitted operator action is taken, however rare it is
-    "faults": Feature(0.8, nodes_min=3),
-    "triggers": Feature(0.5, needs=("faults",), nodes_min=3),  # faults wait for trace events
-    "rivals": Feature(0.5, needs=("concurrency",)),  # so do concurrent writes
-    "full_disks": Feature(0.2, nodes_min=3),
+    "retries": Feature(VERSIONS),
+    "concurrency": Feature(VERSIONS | PROPERTIES | BUCKETS | CACHE | TABLES, 0.6),
+    "phases": Feature(NOTHING, 0.6),
+    "reads_after_writes": Feature(NOTHING, 0.5),
+    "locality": Feature(NOTHING, 0.3),
+    "one_read_back": Feature(NOTHING, 0),  # everything is read back only at the end, and not after each action
+    "faults": Feature(OBJECTS | BUCKETS | ORIGIN | CACHE | DISKS, 0.8, nodes_min=3),
+    "triggers": Feature(VERSIONS | ORIGIN | DISKS, 0.5, needs=("faults",), nodes_min=3),  # faults wait for trace events
+    "rivals": Feature(VERSIONS | ORIGIN, 0.5, needs=("concurrency",)),  # so do concurrent writes
+    "full_disks": Feature(BODIES | DISKS, 0.2, nodes_min=3),
     # -- objects
-    "versioning": Feature(0.6),
-    "uploads": Feature(0.5),
-    "copies": Feature(0.5),
-    "large_bodies": Feature(0.6),
-    "awkward_keys": Feature(),
-    "metadata": Feature(),
-    "tags": Feature(0.5),
-    "checksums": Feature(),
-    "conditions": Feature(),
-    "encryption": Feature(),
-    "object_lock": Feature(),
-    "select": Feature(0.3),
-    "invalid_input": Feature(),
-    # -- access
-    "policies": Feature(),
-    "acls": Feature(),
-    "users": Feature(0.5),
-    "groups": Feature(),
-    "managed_policies": Feature(),
-    "sessions": Feature(),
-    "web_identity": Feature(sections={"access": {"oidc_issuers": list(ISSUERS)}}),
-    "tenants": Feature(),
-    "signatures": Feature(),
-    # -- rules of buckets
-    "days": Feature(0.5),
-    "bucket_settings": Feature(0.3),
-    "lifecycle": Feature(sections={"s3": {"rules": {"lifecycle_every_s": JOBS_EVERY_S}}}),
-    "targets": Feature(0.55, {"s3": {"rules": {"targets": TARGETS, "deliver_every_s": JOBS_EVERY_S / 2}}}),
-    "notifications": Feature(0.6, needs=("targets",)),
-    "replication": Feature(0.8, needs=("targets", "versioning")),
-    "cors": Feature(0.25),
-    "websites": Feature(0.3, {"s3": {"website_domains": [WEBSITES]}}),
-    "access_logs": Feature(0.25, {"s3": {"rules": {"access_logs_every_s": JOBS_EVERY_S}}}),
-    # -- other APIs
-    "forms": Feature(0.3),
-    "grpc": Feature(0.3, {"grpc": {"enabled": True}}),
-    "native": Feature(),
-    "outside_buckets": Feature(0.5, needs=("native",)),
-    # -- administration
-    "volumes": Feature(0.3),
-    "quotas": Feature(0.3),
-    "rate_limits": Feature(0.25),
-    "audit": Feature(0.3, {"audit": {"objects": True}}, is_configured=True),
-    # -- lakehouse
-    "tables": Feature(0.33),
-    "sharing": Feature(0.8, needs=("tables",)),
-    # -- storage
-    "archive": Feature(0.5, is_configured=True),
-    "directory_archive": Feature(0.25, is_configured=True, needs=("archive",)),
-    "write_through": Feature(0.35, is_configured=True, needs=("archive",)),
-    "write_back": Feature(0.7, is_configured=True, needs=("archive",), excludes=("write_through",)),
-    "eviction": Feature(0.6, is_configured=True, needs=("archive",)),
-    "log_tier": Feature(0.55, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
-    "log_follower": Feature(0.4, {"log": {"followers": ["n3"]}}, is_configured=True, needs=("log_tier",), nodes_min=3),
-    "logged_tables": Feature(
-        0.9, {"log": {"buckets": [*LOGGED, WAREHOUSE]}}, is_configured=True, needs=("log_tier", "tables")
+    "versioning": Feature(VERSIONS | PROPERTIES | RIGHTS, 0.6, prepare=("s3:PutBucketVersioning",)),
+    "uploads": Feature(
+        OBJECTS, 0.5, prepare=("s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
     ),
-    "archive_faults": Feature(needs=("archive",), excludes=("directory_archive",)),
-    "origins": Feature(0.25),
-    "small_cache": Feature(0.4, {"cache": {"size_bytes": 300_000}}, is_configured=True, needs=("origins",)),
-    "backups": Feature(0.25),
+    "copies": Feature(OBJECTS | RIGHTS, 0.5),
+    "large_bodies": Feature(BODIES, 0.6),
+    "awkward_keys": Feature(VERSIONS),
+    "metadata": Feature(PROPERTIES),
+    "tags": Feature(PROPERTIES | RIGHTS, 0.5),
+    "checksums": Feature(BODIES | PROPERTIES),
+    "conditions": Feature(VERSIONS),
+    "encryption": Feature(BODIES | PROPERTIES),
+    "object_lock": Feature(VERSIONS | PROPERTIES, prepare=("s3:PutObjectLockConfiguration",), wants=("versioning",)),
+    "select": Feature(BODIES, 0.3),
+    "invalid_input": Feature(BUCKETS),
+    # -- access
+    "policies": Feature(RIGHTS, prepare=("s3:PutBucketPolicy",)),
+    "acls": Feature(RIGHTS | PROPERTIES, prepare=("s3:PutBucketAcl",)),
+    "users": Feature(RIGHTS, 0.5, prepare=("iam:PutUserPolicy", "iam:CreateAccessKey")),
+    "groups": Feature(RIGHTS, prepare=("iam:AddUserToGroup", "iam:PutGroupPolicy"), wants=("users",)),
+    "managed_policies": Feature(RIGHTS, prepare=("iam:CreatePolicy", "iam:AttachUserPolicy"), wants=("users",)),
+    "sessions": Feature(RIGHTS, prepare=("sts:AssumeRole",)),
+    "web_identity": Feature(
+        RIGHTS, sections={"access": {"oidc_issuers": list(ISSUERS)}}, prepare=("sts:AssumeRoleWithWebIdentity",)
+    ),
+    "tenants": Feature(RIGHTS, prepare=("iam:CreateTenant",), wants=("users",)),
+    "signatures": Feature(RIGHTS | BODIES),
+    # -- rules of buckets
+    "days": Feature(VERSIONS | RIGHTS | TABLES, 0.5, wants=("lifecycle", "object_lock", "sessions", "tables")),
+    "bucket_settings": Feature(BUCKETS, 0.3),
+    "lifecycle": Feature(
+        VERSIONS | PROPERTIES,
+        sections={"s3": {"rules": {"lifecycle_every_s": JOBS_EVERY_S}}},
+        prepare=("s3:PutBucketLifecycleConfiguration",),
+        wants=("days",),
+    ),
+    "targets": Feature(NOTHING, 0.55, {"s3": {"rules": {"targets": TARGETS, "deliver_every_s": JOBS_EVERY_S / 2}}}),
+    "notifications": Feature(VERSIONS, 0.6, needs=("targets",), prepare=("s3:PutBucketNotificationConfiguration",)),
+    "replication": Feature(
+        OBJECTS,
+        0.8,
+        needs=("targets", "versioning"),
+        prepare=("s3:CreateBucket", "s3:PutBucketVersioning", "s3:PutBucketReplication"),
+    ),
+    "cors": Feature(BUCKETS, 0.25, prepare=("s3:PutBucketCors",)),
+    "websites": Feature(
+        BUCKETS | PROPERTIES,
+        0.3,
+        {"s3": {"website_domains": [WEBSITES]}},
+        prepare=("s3:PutBucketWebsite",),
+        wants=("policies", "acls"),
+    ),
+    "access_logs": Feature(BUCKETS, 0.25, {"s3": {"rules": {"access_logs_every_s": JOBS_EVERY_S}}}),
+    # -- other APIs
+    "forms": Feature(PROPERTIES | RIGHTS, 0.3),
+    "grpc": Feature(OBJECTS, 0.3, {"grpc": {"enabled": True}}),
+    "native": Feature(OBJECTS | RIGHTS, prepare=("native:PutBlob",)),
+    "outside_buckets": Feature(BUCKETS | RIGHTS, 0.5, needs=("native",)),
+    # -- administration
+    "volumes": Feature(VOLUMES, 0.3, prepare=("admin:CreateVolume", "admin:WriteVolume", "admin:CreateSnapshot")),
+    "quotas": Feature(VERSIONS, 0.3, prepare=("admin:PutBucketQuota",)),
+    "rate_limits": Feature(RIGHTS, 0.25, prepare=("admin:PutRateLimit",)),
+    "audit": Feature(RIGHTS, 0.3, {"audit": {"objects": True}}),
+    # -- lakehouse
+    "tables": Feature(TABLES, 0.33, prepare=("iceberg:AppendRows",)),
+    "sharing": Feature(TABLES, 0.8, needs=("tables",), prepare=("sharing:Query",)),
+    # -- storage
+    "archive": Feature(OBJECTS | ORIGIN, 0.5),
+    "directory_archive": Feature(OBJECTS | ORIGIN, 0.25, needs=("archive",), wants=("write_through", "write_back")),
+    "write_through": Feature(OBJECTS | ORIGIN, 0.35, needs=("archive",)),
+    "write_back": Feature(OBJECTS | ORIGIN, 0.7, needs=("archive",), excludes=("write_through",)),
+    "eviction": Feature(BODIES | ORIGIN, 0.6, needs=("archive",), wants=("write_through", "write_back")),
+    "log_tier": Feature(VERSIONS | ORIGIN, 0.55, LOG, needs=("archive",), shape=DURABLE),
+    "log_follower": Feature(VERSIONS, 0.4, {"log": {"followers": ["n3"]}}, needs=("log_tier",), nodes_min=3),
+    "logged_tables": Feature(TABLES, 0.9, {"log": {"buckets": [*LOGGED, WAREHOUSE]}}, needs=("log_tier", "tables")),
+    "archive_faults": Feature(
+        ORIGIN, needs=("archive",), excludes=("directory_archive",), wants=("write_through", "write_back")
+    ),
+    "origins": Feature(OBJECTS | CACHE, 0.25, prepare=("admin:AttachOrigin", "cloud:PutObject")),
+    "small_cache": Feature(
+        BODIES | CACHE, 0.4, {"cache": {"size_bytes": 300_000}}, needs=("origins",), wants=("large_bodies",)
+    ),
+    "backups": Feature(BUCKETS | RIGHTS, 0.25, prepare=("admin:ExportConfiguration",)),
     # -- nodes
-    "restarts": Feature(0.3, shape=DURABLE),
-    "administration": Feature(),
-    "key_rotation": Feature(0.3, {"encryption": {"rotation_grace_s": REQUEST_S + 1}}),
-    "disk_backups": Feature(0.25, excludes=("archive",), shape=DURABLE),
-    "wrong_clocks": Feature(0.2, nodes_min=3),
-    "repairs": Feature(nodes_min=3),
-    "membership": Feature(nodes_min=3),
-    "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),
-    "files_engine": Feature(0.15, is_configured=True, shape={"engine": "files"}),
-    "small_limits": Feature(0.6, is_configured=True),
-    "collection": Feature(0.3, is_configured=True, shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0}),
+    "restarts": Feature(EVERYTHING, 0.3, shape=DURABLE),
+    "administration": Feature(DISKS),
+    "key_rotation": Feature(
+        BODIES | RIGHTS | ORIGIN, 0.3, {"encryption": {"rotation_grace_s": REQUEST_S + 1}}, wants=("encryption",)
+    ),
+    "disk_backups": Feature(DISKS, 0.25, excludes=("archive",), shape=DURABLE),
+    "wrong_clocks": Feature(VERSIONS, 0.2, nodes_min=3),
+    "repairs": Feature(BODIES | DISKS, nodes_min=3),
+    "membership": Feature(BODIES | ORIGIN | CACHE | DISKS, nodes_min=3),
+    "several_disks": Feature(DISKS, 0.15, shape={**DURABLE, "disks_per_node": 2}),
+    "files_engine": Feature(DISKS, 0.15, shape={"engine": "files"}),
+    "small_limits": Feature(NOTHING, 0.6),
+    "collection": Feature(
+        BODIES | VERSIONS | DISKS | VOLUMES,
+        0.3,
+        shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0},
+        wants=("eager_collection",),
+    ),
+    "eager_collection": Feature(
+        BODIES | VERSIONS | DISKS, 0.7, NO_MEMORY_CACHES, needs=("collection",), wants=("large_bodies",)
+    ),
     "erasure": Feature(
-        0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
+        BODIES | DISKS, 0.5, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
     ),
     "disk_changes": Feature(
-        0.2, excludes=("eviction", "log_tier"), shape={**DURABLE, "disks_per_node": DISKS, "code": "rs 2+1"}
+        DISKS,
+        0.2,
+        excludes=("eviction", "log_tier"),
+        shape={**DURABLE, "disks_per_node": DISKS_PER_NODE, "code": "rs 2+1"},
+        wants=("large_bodies",),
     ),
     # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
     "exclusive_origins": Feature(
-        0.9, {"archive": {"request_lifetime_s": ORIGIN_REQUEST_S}}, excludes=("archive", "backups", "disk_backups")
+        OBJECTS | ORIGIN,
+        0.9,
+        {"archive": {"request_lifetime_s": ORIGIN_REQUEST_S}},
+        excludes=("archive", "backups", "disk_backups"),
+        prepare=("operator:AttachExclusive",),
     ),
-    "origin_faults": Feature(needs=("exclusive_origins",), excludes=("origins",)),
+    "origin_faults": Feature(ORIGIN, needs=("exclusive_origins",), excludes=("origins",)),
     # the origin's clock does not pass days, so its locks would outlast the cluster's
     "native_versions": Feature(
-        0.9, is_configured=True, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")
+        OBJECTS | ORIGIN, 0.9, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")
     ),
-    "foreign_writers": Feature(0.6, needs=("exclusive_origins",)),
-    "evicted_bodies": Feature(0.6, {"cache": {"size_bytes": 1}}, is_configured=True, needs=("exclusive_origins",)),
+    # exclusive origins are in the same bucket of the simulated store, whose versioning would change under them
+    "versioned_origins": Feature(OBJECTS | CACHE, 0.7, needs=("origins",), excludes=("exclusive_origins",)),
+    "foreign_writers": Feature(PROPERTIES | ORIGIN, 0.6, needs=("exclusive_origins",)),
+    "evicted_bodies": Feature(BODIES | ORIGIN, 0.6, {"cache": {"size_bytes": 1}}, needs=("exclusive_origins",)),
     "forgotten_registers": Feature(
+        OBJECTS | ORIGIN,
         0.8,
         {"advanced": {"cache_metadata_bytes_min": 1}},
-        is_configured=True,
         needs=("evicted_bodies",),
         excludes=("days",),
     ),
+    # after the origins, so that a narrow run fills a bucket that is already attached
+    "long_lists": Feature(
+        VERSIONS | ORIGIN | CACHE, 0.25, SHORT_PAGES, prepare=("operator:FillBucket", "s3:ListObjectsV2")
+    ),
     # -- the loss of the site, which needs a default origin with a mode, or a bucket's exclusive origin
-    "site_loss": Feature(0.5, excludes=("disk_backups",), shape=DURABLE),
-    "returning_site": Feature(0.5, needs=("site_loss",)),
-    "sudden_loss": Feature(0.6, needs=("site_loss",)),
-    "resizing": Feature(0.6, needs=("site_loss",), nodes_min=3),
+    "site_loss": Feature(
+        OBJECTS | BUCKETS | RIGHTS | ORIGIN,
+        0.5,
+        excludes=("disk_backups",),
+        shape=DURABLE,
+        wants=("write_through", "write_back", "exclusive_origins"),
+    ),
+    "returning_site": Feature(ORIGIN, 0.5, needs=("site_loss",)),
+    "sudden_loss": Feature(VERSIONS | ORIGIN, 0.6, needs=("site_loss",)),
+    "resizing": Feature(ORIGIN | DISKS, 0.6, needs=("site_loss",), nodes_min=3),
 }
 
 

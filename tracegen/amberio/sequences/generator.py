@@ -51,10 +51,6 @@ KEPT_SHARE: Final = 0.5
 """The probability of keeping a drawn request for which the model predicts an error."""
 KEPT_IF_ABSENT_SHARE: Final = 0.1
 """The probability of keeping a request that is predicted to fail with 404, as most do early in a run."""
-BUILD_UP_SHARE: Final = 0.3
-"""The share of a run's steps that come before `every_action` forces actions, so that these find data."""
-MISSING_ACTION_SHARE: Final = 0.3
-"""The probability that a later step is an operator action which the run has not taken yet."""
 
 KINDS_OF_A_WRITE: Final = 6
 """The approximate number of kinds of trace events that a write causes."""
@@ -70,50 +66,36 @@ Steps = Sequence[Step]
 
 
 class Generator:
-    """The source of about `count` random steps for a run with the given setup.
-
-    Attributes:
-        used: The features that each generated step exercises, by step number.
-        forks: Pairs of a number of steps and a seed. After that many steps, the sequence continues from the new seed
-            (see `SequencePlan`).
-    """
-
-    forks: Sequence[tuple[int, int]] = ()
+    """The source of about `count` random steps, from all operations that a setup's features permit."""
 
     def __init__(self, setup: Setup, count: int = STEPS) -> None:
+        self.setup = setup
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
-        self.used: dict[int, set[str]] = {}
         self._count = count
-        self._missing_actions = {name for name in self.operations if name.startswith("operator:")}
+        self._drawn = 0
+        self._keys: Sequence[str] = ()
         self._postponed: list[str] = []
         self._recent: dict[str, Any] = {}
-        self._setup = setup
         self._weights = self._weights_for(setup.features if len(setup.features) <= FEW_FEATURES else (), 3)
 
-    def seeded_sequence(self, state: Callable[[], State]) -> Iterator[Steps]:
-        """Yield the groups of steps of a run, as `sequence` does, with randomness from the setup's seed and `forks`."""
-        rng, forks = random.Random(f"{self._setup.seed}/steps"), list(self.forks)
-        for steps in self.sequence(state, rng):
-            yield steps
-            if forks and len(self.used) >= forks[0][0]:
-                rng.seed(forks.pop(0)[1])
+    @property
+    def traits(self) -> tuple[str, ...]:
+        """The features, and any operations, that distinguish this run from others."""
+        return self.setup.features
 
-    def sequence(self, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
-        """Yield all steps of a run, in groups that are executed concurrently.
+    def sequence(self, state: Callable[[], State]) -> Iterator[Steps]:
+        """Yield all steps of a run, in groups that are executed concurrently. The setup's seed determines them.
 
         Args:
             state: A function that returns the model's state after the steps yielded so far.
         """
+        rng = random.Random(f"{self.setup.seed}/steps")
         features = sorted({DRAWS[name].feature for name in self.operations})
         for start in range(0, self._count, PHASE_STEPS):
-            if start and "phases" in self._setup.features:
+            if start and "phases" in self.setup.features:
                 self._weights = self._weights_for(rng.choices(features, k=PHASE_FEATURES), PHASE_FACTOR)
-            while len(self.used) < min(start + PHASE_STEPS, self._count):
-                yield self._missing_action(state(), rng) or self.steps(state(), rng)
-
-    def any_operation(self, rng: random.Random) -> str:
-        """Draw the name of one of the run's operations, according to their current weights."""
-        return rng.choices(self.operations, cum_weights=self._weights)[0]
+            while self._drawn < min(start + PHASE_STEPS, self._count):
+                yield self.steps(state(), rng)
 
     def steps(self, state: State, rng: random.Random) -> list[Step]:
         """Draw the next step or group of concurrent steps, and record it as part of the sequence."""
@@ -122,7 +104,8 @@ class Generator:
             return self._with_last_writes(state, rng, steps[0])
         if "rivals" in state.features and (rival := self._rival_at_event(state, rng, steps[0])):
             return [*steps, rival]
-        if "concurrency" in state.features and _may_race(steps[0]) and rng.random() < CONCURRENT_SHARE:
+        may_race = _may_race(steps[0]) and steps[0].operation in self.operations
+        if "concurrency" in state.features and may_race and rng.random() < CONCURRENT_SHARE:
             steps += [self._next(state, rng, steps[0]) for _ in range(rng.choice((1, 1, 2)))]
         return steps
 
@@ -136,28 +119,27 @@ class Generator:
         kinds = KINDS_OF_A_WRITE + KINDS_OF_A_SHIPMENT * is_at_origin(state, bucket)
         at_event = rng.randint(1, 2 if is_read(first.name) else kinds)
         step = self.draw_step(draw, draw.pick("s3:PutObject", "s3:PutObject", "s3:DeleteObject"))
-        return self._record(step.but(is_concurrent=True, at_event=at_event), draw) if _is_kept(draw, step) else None
+        return self._record(step.but(is_concurrent=True, at_event=at_event)) if _is_kept(draw, step) else None
 
     def _with_last_writes(self, state: State, rng: random.Random, action: Step) -> list[Step]:
         """Return the group for a recorded step: the step alone, or concurrent writes and then a sudden LoseSite."""
         if action.name != "LoseSite" or "sudden_loss" not in state.features or rng.random() >= SUDDEN_SHARE:
             return [action]
-        used, writes = self.used.pop(action.number), dict[object, Step]()
-        operations = [name for name in INTERRUPTIBLE if name in self.operations]
+        self._drawn, writes = action.number - 1, dict[object, Step]()
+        operations = [name for name in INTERRUPTIBLE if DRAWS[name].feature in ("", *state.features)]
         for operation in rng.choices(operations, k=DRAWS_MAX):
             with suppress(Prerequisite):
-                step = self.draw_step(draw := Draw(rng, state), operation)
+                step = self.draw_step(draw := Draw(rng, state, keys=self._keys), operation)
                 subject = step.parameters.get("Bucket"), step.parameters.get("Key")
                 fits = subject not in writes and len(writes) < LAST_WRITES_MAX and is_interruptible(state, step)
                 if fits and not draw.must_fail and predict(state, step).state:
-                    writes[subject] = self._record(step.but(is_concurrent=bool(writes), is_repeated=False), draw)
+                    writes[subject] = self._record(step.but(is_concurrent=bool(writes), is_repeated=False))
         if writes:
             at_event = rng.randint(KINDS_OF_A_WRITE // 2, KINDS_OF_A_WRITE + KINDS_OF_A_SHIPMENT + 2)
             action = Step(
-                len(self.used) + 1, ROOT, action.operation, is_concurrent=True, at_event=at_event, **action.parameters
+                self._drawn + 1, ROOT, action.operation, is_concurrent=True, at_event=at_event, **action.parameters
             )
-            used.add("sudden_loss")
-        self.used[action.number] = used
+        self._drawn = action.number
         return [*writes.values(), action]
 
     def _weights_for(self, favoured: Sequence[str], factor: int) -> list[float]:
@@ -165,48 +147,35 @@ class Generator:
 
         def weight(name: str) -> float:
             is_favoured = DRAWS[name].feature in favoured and not name.startswith(("operator", "fault"))
-            drawn = random.Random(f"{self._setup.seed}/{name}").choice((0.4, 1, 1, 2.5))
+            drawn = random.Random(f"{self.setup.seed}/{name}").choice((0.4, 1, 1, 2.5))
             return DRAWS[name].weight * (factor * drawn if is_favoured else drawn)
 
         return list(accumulate(map(weight, self.operations)))
 
+    def _any_operation(self, rng: random.Random) -> str:
+        return rng.choices(self.operations, cum_weights=self._weights)[0]
+
     def _next(self, state: State, rng: random.Random, rival: Step | None = None) -> Step:
         while True:
-            operation = rng.choice(self.operations) if rival and rng.random() < EVEN_SHARE else self.any_operation(rng)
+            operation = rng.choice(self.operations) if rival and rng.random() < EVEN_SHARE else self._any_operation(rng)
             if self._postponed and not rival:
                 operation = self._postponed.pop()
-            if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
+            if rival and not _are_atomic(operation, rival.operation):
                 continue
-            draw = Draw(rng, state, rival, self._recent)
+            draw = Draw(rng, state, rival, self._recent, self._keys)
             try:
                 step = self.draw_step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
             except Prerequisite as first:
                 self._postponed += [operation, str(first)]
                 continue
-            if rival and draw.uses("concurrency", 1.0):
+            if rival:
                 step = step.but(is_concurrent=True)
             if (not rival or _may_race(step)) and _is_kept(draw, step):
-                return self._record(step, draw)
+                return self._record(step)
 
-    def _missing_action(self, state: State, rng: random.Random) -> list[Step]:
-        """Return a permitted operator action that the run has not taken yet, or [].
-
-        An action is returned only sometimes, and only with the feature `every_action`.
-        """
-        is_due = "every_action" in self._setup.features and len(self.used) >= BUILD_UP_SHARE * self._count
-        if not is_due or rng.random() >= MISSING_ACTION_SHARE:
-            return []
-        for operation in rng.sample(sorted(self._missing_actions), len(self._missing_actions)):
-            with suppress(Prerequisite):
-                draw = Draw(rng, state, None, self._recent)
-                if _is_kept(draw, step := self.draw_step(draw, operation)):
-                    return self._with_last_writes(state, rng, self._record(step, draw))
-        return []
-
-    def _record(self, step: Step, draw: Draw) -> Step:
-        self.used[step.number] = draw.used
+    def _record(self, step: Step) -> Step:
+        self._drawn = step.number
         self._recent |= step.parameters
-        self._missing_actions.discard(step.operation)
         return step
 
     def draw_step(self, draw: Draw, operation: str) -> Step:
@@ -216,17 +185,16 @@ class Generator:
             Prerequisite: A step of another operation should come first.
         """
         drawn, (api, name) = DRAWS[operation], operation.split(":")
-        draw.uses(drawn.feature, 1.0)
         arguments = dict(drawn.parameters(draw))
         if api in ("operator", "fault"):
-            return Step(len(self.used) + 1, ROOT, operation, **arguments)
+            return Step(self._drawn + 1, ROOT, operation, **arguments)
         if api == "admin":
             draw.account = ROOT
         if api in ("s3", "shared") and "via" not in arguments:
             arguments |= _of_any_s3_request(draw, name)
         if not is_read(name) and draw.uses("retries", 0.25):
             arguments["is_repeated"] = True
-        return Step(len(self.used) + 1, caller(draw), operation, **arguments)
+        return Step(self._drawn + 1, caller(draw), operation, **arguments)
 
 
 def _is_kept(draw: Draw, step: Step) -> bool:
@@ -234,6 +202,10 @@ def _is_kept(draw: Draw, step: Step) -> bool:
         return not draw.must_fail
     is_absent = any(error.startswith("404") for error in prediction.errors)
     return step.api != "operator" and draw.maybe(KEPT_IF_ABSENT_SHARE if is_absent else KEPT_SHARE)
+
+
+def _are_atomic(one: str, other: str) -> bool:
+    return any(each.fullmatch(one) and each.fullmatch(other) for each in ATOMIC)
 
 
 def _may_race(step: Step) -> bool:

@@ -2,6 +2,7 @@
 
 import zlib
 from collections import Counter
+from contextlib import nullcontext
 from itertools import count
 from typing import Any
 
@@ -47,6 +48,9 @@ class Requests:
     async def execute(self, step: Step, state: State, node: str = "", invocation: int = 0) -> Observation:
         """Send a step, retry it until the response is definite, and return that response, which may be an error.
 
+        Two parameters are not sent, but slow the step down. `Pauses` lists the seconds between the pages of a list.
+        `Stalls` delays the server during the first attempt; see `Deployment.stalling`.
+
         Args:
             state: The model's state, which supplies the cluster's members and the values of `Chosen` placeholders.
             node: The node to send to, or "" to choose a member for each attempt.
@@ -58,21 +62,26 @@ class Requests:
         """
         parameters, key = self._resolved(dict(step.parameters), state.learned), self._key(step.caller, state.learned)
         invocation, deployment = invocation or next(self._invocations), self._deployment
+        pauses_s, stalls = iter(parameters.pop("Pauses", ())), parameters.pop("Stalls", {})
         unknown, attempts = 0, count()
         self.counts["operations"] += 1
 
         async def attempt() -> Reply:
             nonlocal unknown
+            number = next(attempts)
             # not from a generator, so that a step keeps its node when others are left out
-            drawn = zlib.crc32(f"{step.number or invocation}/{next(attempts)}".encode())
+            drawn = zlib.crc32(f"{step.number or invocation}/{number}".encode())
             at = node or state.nodes[drawn % len(state.nodes)]
             common = deployment.cluster, at, key, step.via, ATTEMPT_S, deployment.now_s
-            sender = StepSender(*common, deployment=deployment, setup=self.setup, invocation_id=f"step-{invocation}")
+            sender = StepSender(
+                *common, deployment=deployment, setup=self.setup, invocation_id=f"step-{invocation}", pauses_s=pauses_s
+            )
             if not is_read(step.name):
                 self._recorder.write_begins(at)
             invoke_us, may_quarantine = self._recorder.clock.now_us(), self.is_origin_altering
             try:
-                reply = await CLIENTS[step.api](sender, step.name, dict(parameters))
+                with deployment.stalling(stalls) if stalls and not number else nullcontext():
+                    reply = await CLIENTS[step.api](sender, step.name, dict(parameters))
                 if may_quarantine and reply.error.endswith(" NotShipped"):
                     raise Unavailable(reply.error, is_unknown=True)
             except Unavailable as error:

@@ -178,6 +178,7 @@ def simulated_deployment(setup: Setup, sim: Simulation, run_paths: RunPaths) -> 
     deployment = SimDeployment(sim, run_paths, setup.shape, setup.origin, sections=sections)
     if cloud:
         deployment.cloud, deployment.cluster.has_origin_faults = cloud, "origin_faults" in setup.features
+        cloud.has_short_pages = "long_lists" in setup.features
         cloud.connect(deployment.cluster, random.Random(f"{setup.seed}/cloud"))
     return deployment
 

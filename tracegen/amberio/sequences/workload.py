@@ -59,7 +59,7 @@ class SequenceWorkload(Workload):
 
     def _sequence(self) -> Iterator[Steps]:
         if isinstance(self._steps, Generator):
-            return self._steps.seeded_sequence(lambda: self.driver.state)
+            return self._steps.sequence(lambda: self.driver.state)
         return _grouped(self._steps)
 
 

@@ -17,27 +17,6 @@ FINDINGS_MAX: Final = 20
 NAME_CHARACTERS_MAX: Final = 100
 
 
-class SequencePlan(NamedTuple):
-    """The recipe for a sequence of operations that the search has chosen, instead of the one that a seed draws.
-
-    Attributes:
-        seed, nodes, features: The sequence's `Setup`: its random seed, the number of nodes, and the features in use.
-        goals: The coverage goals at which the sequence is directed (`sequences/directed.py`). If there are none, the
-            sequence is not directed.
-        known_errors: Pairs of an operation and an error. A directed sequence prefers steps that get other errors.
-        steps: The length of a sequence that is not directed, or 0 for the default length.
-        forks: Pairs of a number of steps and a seed. After that many steps, further steps are drawn from that seed.
-    """
-
-    seed: int
-    nodes: int
-    features: tuple[str, ...]
-    goals: tuple[tuple[str, str], ...] = ()
-    known_errors: tuple[tuple[str, str], ...] = ()
-    steps: int = 0
-    forks: tuple[tuple[int, int], ...] = ()
-
-
 @dataclass(frozen=True)
 class Case:
     """The inputs that determine one run of a simulator target.
@@ -46,14 +25,14 @@ class Case:
         target: The target's name in `TARGETS`, which may include a profile, as in "cluster:erasure".
         scenario: A scenario, or its name or file. If it is "", a cluster target generates a scenario from the seed.
         backend: Where the nodes run; "sim" is the simulator.
-        plan: The sequence of operations to run instead of the one that the seed draws, if any.
+        may_skip_tlc: Whether only the reference model checks the run, if it is a sequence on one node.
     """
 
     seed: int
     target: str = "cluster"
     scenario: str | AmberioScenario = ""
     backend: str = "sim"
-    plan: SequencePlan | None = None
+    may_skip_tlc: bool = False
 
     @property
     def name(self) -> str:
@@ -63,7 +42,7 @@ class Case:
             scenario = f"{zlib.crc32(scenario.encode()):08x}"
         backend = "" if self.backend == "sim" else self.backend
         target = self.target.removeprefix("cluster:")
-        return "-".join(filter(None, (target, "guided" if self.plan else scenario, backend, str(self.seed))))
+        return "-".join(filter(None, (target, scenario.replace(":", "-"), backend, str(self.seed))))
 
 
 class TargetScenario(NamedTuple):
@@ -81,9 +60,8 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
         injected: The number of injected faults, by kind.
         effective: The number of faults that a probe saw take effect, by kind.
         reached: The parts of the spec that the run's traces reached.
-        exercised: The features of a generated sequence, and the operator actions that it executed.
-        goals: The outcomes of operations and the pairs of features that a generated sequence covered
-            (`sequences/goals.py`).
+        exercised: The features of a generated sequence, and the operations of its steps that have succeeded.
+        errors: The operation and the error of each request of a generated sequence that has failed.
         probe_hits: The hits of the mutants' probes (see `tracegen/amberio/mutants/probes.py`).
         kept: The path of the run directory, or "" if the directory was not kept.
     """
@@ -94,7 +72,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     effective: dict[str, int] = {}
     reached: frozenset[Reached] = frozenset()
     exercised: frozenset[str] = frozenset()
-    goals: frozenset[tuple[str, str]] = frozenset()
+    errors: frozenset[tuple[str, str]] = frozenset()
     probe_hits: dict[str, int] = {}
     case: str = ""
     seed: int = 0

@@ -101,6 +101,8 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
     **{with_profile(name): profile for name, profile in PROFILES.items()},
     "model": SimTarget("all APIs and operator actions on one node, against the reference model", "model", 100),
     "model-cluster": SimTarget("the same on a cluster, with faults and traces", "model", 30),
+    "narrow": SimTarget("a short sequence on one node, with a few features and operations", "model", 200),
+    "narrow-cluster": SimTarget("the same on a cluster, with one or two kinds of fault", "model", 50),
     "incidents": SimTarget("data lost for good, and the manual's way to recover", "incidents.run"),
     "volumes": SimTarget("a block volume on a cluster under faults", "subsystems.volumes", 100),
     "log-tier": SimTarget("the log-authoritative tier under faults and crashes", "subsystems.log_tier.run", 50),
@@ -109,7 +111,7 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
     "bit-rot": SimTarget("damaged pages of a large database, and of an origin", "subsystems.bit_rot", 3),
     "behaviours": SimTarget("the code follows behaviours that TLC generates from a spec", "behaviours.run"),
 }
-"""The targets by name, with one entry for each profile of `cluster`, so that a search can budget them separately."""
+"""The targets by name, with one entry for each profile of `cluster`."""
 
 
 def find_target(name: str) -> SimTarget:

@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from typing import NamedTuple, Protocol
 
@@ -10,6 +11,7 @@ from tracegen.amberio.cluster.deployment.traces import TracePart, Traces
 from tracegen.amberio.cluster.node_config import Sections
 from tracegen.amberio.model.steps import DAY_S, Moment
 from tracegen.amberio.scenarios.scenario import ClusterShape
+from tracegen.backends.sim.glitch import Kind
 from tracegen.core.cluster import Cluster, Connection, OriginEntry, Response
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
@@ -170,6 +172,14 @@ class Deployment(ABC):
         `hold_s`. Only the simulator supports this.
         """
         raise NotImplementedError("only the simulator can act at trace events")
+
+    def stalling(self, stalls: Mapping[int, tuple[Kind, float]]) -> AbstractContextManager[None]:
+        """Return a context in which clients' requests stall inside the nodes. Real nodes are not affected.
+
+        The waits of these requests are numbered from 0. With `{4: ("late_call", 0.9)}`, the task that begins wait 4
+        reaches no disk, peer or origin for 0.9 s, while other tasks continue, unless they need the same thread.
+        """
+        return nullcontext()
 
     def runs_tlc(self) -> bool:
         """Return whether the nodes of this deployment can run TLC to check their own traces."""

@@ -1,8 +1,9 @@
 """A `Deployment` in the simulator. Only here can a driver look into nodes, and damage single rows and files."""
 
 import asyncio
+import itertools
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import Any, Final, TypeVar
 
 from impl.api.admin.relay import RELAY
 from impl.base.errors import AmberioError, ConfigError, PeerError
+from impl.base.request_scope import SCOPE
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.schema import Address
 from impl.config.settings import Settings
@@ -39,6 +41,7 @@ from tracegen.amberio.cluster.sim.settings import ORIGIN_PLACES, SECRET, with_se
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.cluster.sim.transport import DirectConnection
 from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape, SharedOriginShape
+from tracegen.backends.sim.glitch import GLITCH, Glitch, Kind
 from tracegen.core.cluster import OriginEntry, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
@@ -150,6 +153,21 @@ class SimDeployment(Deployment):
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self.cluster.triggers.nth_kind(kinds, path, hold_s)
+
+    @contextmanager
+    def stalling(self, stalls: Mapping[int, tuple[Kind, float]]) -> Iterator[None]:
+        loop, waits = self.cluster.loop, itertools.count()
+
+        def on_wait(node: str) -> None:
+            if SCOPE.get() is not None and (stall := stalls.get(next(waits))):
+                kind, stall_s = stall
+                GLITCH.set(Glitch(kind, loop.time() + stall_s, self.cluster.nodes, nullcontext))
+
+        loop.on_wait.append(on_wait)
+        try:
+            yield
+        finally:
+            loop.on_wait.remove(on_wait)
 
     def unplug_disk(self, node: str, path: str) -> None:
         self.cluster.disk(node).at(Path(path)).unplug()

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import random
+import re
 from collections.abc import Mapping
 from functools import partial
 from typing import Final
@@ -22,6 +23,7 @@ from tracegen.core.cluster import Response
 NODE: Final = "n1"
 SECTIONS: Final = {"s3": {"domains": ["s3.us-east-1.amazonaws.com"]}}
 TIMEOUT_S: Final = 20.0
+WHOLE_PAGE_NAMES_MAX: Final = 3
 _SECRETS: Final = {ORIGIN_KEY["access_key_id"]: ORIGIN_KEY["secret_access_key"], "simulated": "simulated"}
 """The secrets that the origin accepts, by key id. Nodes find the key "simulated" in their environment."""
 _PLAIN_KEY: Final = {"x-access-key": ORIGIN_KEY["access_key_id"], "x-secret-key": ORIGIN_KEY["secret_access_key"]}
@@ -33,11 +35,16 @@ class SimCloud:
     Args:
         cluster: A separate cluster of one node, configured with `SECTIONS`. The first request starts it.
         has_versions: Whether the service's buckets have versioning and object lock.
+
+    Attributes:
+        has_short_pages: Whether a page of a node's list loses its last third, as S3 allows. With a small fixed size
+            instead, a list would take so many requests that it outlasts the run's short lifetime of lookups.
     """
 
     def __init__(self, cluster: SimCluster, has_versions: bool) -> None:
         self.cluster = cluster
         self._of_buckets = {"x-amz-bucket-object-lock-enabled": "true"} if has_versions else {}
+        self.has_short_pages = False
         self._started: asyncio.Future[None] | None = None
         keys = (Credential(Identity(key, ROOT, True), secret) for key, secret in _SECRETS.items())
         cluster.sim_node(NODE).access_keys = Credentials(keys)
@@ -61,7 +68,14 @@ class SimCloud:
 
     async def _serve(self, edge: SimCluster, request: HttpRequest, body: bytes) -> Response:
         await self._until_started()
-        response = await self._send(request.method, "/" + request.url.split("/", 3)[3], request.headers, body)
+        target = "/" + request.url.split("/", 3)[3]
+        response = await self._send(request.method, target, request.headers, body)
+        names = len(re.findall(b"<Key>|<CommonPrefixes>", response.body)) if "max-keys=" in target else 0
+        if self.has_short_pages and names > WHOLE_PAGE_NAMES_MAX:
+            # The node's signature covers the page size, so the shorter page needs a request of its own.
+            shorter = re.sub(r"max-keys=\d+", f"max-keys={names - names // 3}", target)
+            headers = {name: value for name, value in request.headers.items() if name != "authorization"}
+            response = await self.send("GET", shorter, headers, b"")
         if response.status == 200:
             edge.passed_on.add(body)
         return response

@@ -6,10 +6,10 @@ value: the server only gets slower, or sheds load sooner.
 """
 
 import random
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from impl.config.limits import AdvancedSettings
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 
 SMALL_SHARE: Final = 0.6
 """The probability that each limit is small in a run with small limits. One that always is would hide others."""
@@ -83,6 +83,26 @@ SMALL: Final[Mapping[str, tuple[int, ...]]] = {
     "scrub_checkpoint_s": (1,),
 }
 """The values that each advanced setting may get."""
+USUAL_UNITS: Final = (ADVANCED_DEFAULTS.cache_page_bytes, ADVANCED_DEFAULTS.piece_bytes, ADVANCED_DEFAULTS.part_bytes)
+"""The sizes in bytes into which the server cuts bodies by default. An encrypted frame is as large as a page."""
+ALL_UNITS: Final = (
+    *USUAL_UNITS,
+    *(size for name in ("part_bytes", "piece_bytes", "checksum_block_bytes") for size in SMALL[name]),
+    *(size * pages for size in SMALL["cache_page_bytes"] for pages in (1, *SMALL["cache_block_pages"])),
+)
+"""The sizes in bytes into which the server may cut bodies in a run with small limits."""
+
+
+def near_boundary(rng: random.Random, offset: int, units: Sequence[int] = ALL_UNITS) -> int:
+    """Round an offset down to a multiple of a random unit, give or take a byte. An offset below all units is kept."""
+    fitting = [unit for unit in units if unit <= offset]
+    return offset - offset % rng.choice(fitting) + rng.randint(-1, 1) if fitting else offset
+
+
+def sometimes_aligned(*offsets: int) -> list[int]:
+    """Move about half of some random offsets next to a boundary, and sort them. The offsets seed the choice."""
+    rng = random.Random(sum(offsets))
+    return sorted(rng.choice((each, near_boundary(rng, each))) for each in offsets)
 
 
 def draw_small(seed: int) -> dict[str, int]:

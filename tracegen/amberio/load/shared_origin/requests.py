@@ -22,6 +22,7 @@ from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.cluster.origin.metadata import GENERATION
 from tracegen.amberio.cluster.origin.s3 import BUCKET, SOMEBODY
 from tracegen.amberio.cluster.scripting import completion, texts, xml
+from tracegen.amberio.cluster.sim.small_limits import sometimes_aligned
 from tracegen.amberio.load.shared_origin.lists import Listing, Page, Shown, draw_keys, draw_prefix
 from tracegen.amberio.load.shared_origin.trace import HarnessTrace
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, AmberioScenario
@@ -148,7 +149,7 @@ class Requests:
             request.argument["is_stale"] = self._origin.serves_stale
         if kind == "range":
             size_bytes = len(self._bodies.get(self._last_etags.get(key, ""), b""))
-            first, last = sorted(self._rng.randint(1, size_bytes + 1) for _ in range(2))
+            first, last = sometimes_aligned(*(self._rng.randint(1, size_bytes + 1) for _ in range(2)))
             ranges = {f"{first}-{last}": (first, last + 1), f"{first}-": (first, None), f"-{last}": (-last, None)}
             text, request.span = self._rng.choice(list(ranges.items()))
             request.headers["range"] = f"bytes={text}"

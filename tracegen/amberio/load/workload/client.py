@@ -10,6 +10,7 @@ from typing import Final
 
 from checker.history.amberio.operations import OperationKind
 from checker.operations import Outcome
+from tracegen.amberio.cluster.sim.small_limits import sometimes_aligned
 from tracegen.amberio.load.workload.api import Api
 from tracegen.amberio.load.workload.exchange import (
     NULL,
@@ -158,7 +159,7 @@ class ObjectClient:
             return replace(read, span=intention.listed.span)
         if intention.kind == "get_range":
             first = self._draw.randrange(intention.size_bytes + 1)
-            last = first + self._draw.randrange(intention.size_bytes + 1)
+            first, last = sometimes_aligned(first, first + self._draw.randrange(intention.size_bytes + 1))
             if self._count % AT_END_EVERY == 0 and etag in self._shared.bodies:
                 first = self._shared.bodies[etag][2] - self._draw.randrange(2)
                 last = max(first, 0) + 1

@@ -271,7 +271,8 @@ def read_back(state: State) -> Iterator[Step]:
     yield read("s3:ListBuckets")
     for bucket in state.buckets.values():
         own = [each for name, each in _SETTINGS.items() if name in bucket.settings or name == "policy"]
-        for name in ("BucketVersioning", "BucketAcl", "BucketTagging", *own):
+        yield read(f"{'shared' if bucket.origin else 's3'}:GetBucketVersioning", Bucket=bucket.name)
+        for name in ("BucketAcl", "BucketTagging", *own):
             yield read(f"s3:Get{name}", Bucket=bucket.name)
         for account, key in product(ACCOUNTS, ("a/x", "x")) if "policy" in bucket.settings else ():
             yield Step(0, account, "s3:HeadObject", Bucket=bucket.name, Key=key, Extra={"?prefix": "a/x"})

@@ -17,7 +17,7 @@ from typing import Any, Final
 from tracegen.amberio.model import access
 from tracegen.amberio.model.patterns import ANY, Including, Satisfying, Unordered
 from tracegen.amberio.model.request import NOT_FOUND, Request, read, rule
-from tracegen.amberio.model.rules import versions
+from tracegen.amberio.model.rules import uploads, versions
 from tracegen.amberio.model.rules.limits import administered_bucket
 from tracegen.amberio.model.rules.recovery import metadata_at_origin
 from tracegen.amberio.model.state import NULL, Bucket, Conflict, ExclusiveOrigin, State, Version
@@ -150,7 +150,8 @@ def steps_of_conflict(state: State, step: Step) -> Iterator[Step]:
 
 @rule("origin:PutObject", "origin:DeleteObject")
 def write_theirs(request: Request) -> object:
-    _attached(request)[1].conflict = Conflict(request["Key"], _foreign(request) if request["Body"] else None)
+    theirs = replace(_foreign(request), needs_admission=True) if request["Body"] else None
+    _attached(request)[1].conflict = Conflict(request["Key"], theirs)
     return ANY
 
 
@@ -284,6 +285,8 @@ def _foreign(put: Request) -> Version:
         is_imported=True,
         is_foreign=True,
     )
+    if starts := put["part_starts"]:  # The cluster imports the ETag, but not the boundaries of the parts.
+        return replace(version, etag=uploads.multipart_etag(uploads.split(version.body, starts)))
     return replace(version, etag=versions.etag_of(put, version, version.body))
 
 
@@ -296,6 +299,17 @@ def _by_s3(request: Request) -> Any:
     inner = request.inner(f"s3:{request.step.name}", **request.step.arguments)
     inner.attempt += f" of request {request['position']}"
     return inner.apply()
+
+
+def admitting_reads(state: State) -> Iterator[Step]:
+    """Yield the reads after which a recovered site may again replace the objects of other writers.
+
+    Only the lost site knew which of them it had admitted, and the model has conflicts only within `WriteAtOrigin`.
+    """
+    for bucket in state.buckets.values():
+        for key in bucket.objects:
+            if (version := bucket.current(key)) and version.needs_admission:
+                yield read("s3:HeadObject", Bucket=bucket.name, Key=key)
 
 
 def read_back(state: State) -> Iterator[Step]:

@@ -1,5 +1,6 @@
 """The model's rules for the S3 operations on objects."""
 
+import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -290,10 +291,24 @@ def customer_key(version: Version) -> str | None:
     return needed and next(key for key in CUSTOMER_KEYS if digest("MD5", key.encode()) == needed)
 
 
+def with_range(whole: Step, version: Version | None) -> list[Step]:
+    """Return a GetObject step, together with a read of a range that is derived from the version's bytes.
+
+    The bytes also decide which read comes first, because only that read may find the caches empty.
+    """
+    if not version or not version.body:
+        return [whole]
+    crc = zlib.crc32(version.body)
+    first, last = sorted(each % len(version.body) for each in (crc >> 1, crc >> 12))
+    ranged = whole.but(Range=f"bytes={first}-{last}")
+    return [ranged, whole] if crc % 2 else [whole, ranged]
+
+
 def read_version(state: State, bucket: Bucket, key: str, version: Version) -> Iterator[Step]:
     """Yield reads of a version's body and headers and, where the run uses them, of its tags and ACL."""
     named = {"Bucket": bucket.name, "Key": key, "VersionId": version.id}
-    yield read("s3:GetObject", **named, ChecksumMode="ENABLED", SSECustomerKey=customer_key(version))
+    whole = read("s3:GetObject", **named, ChecksumMode="ENABLED", SSECustomerKey=customer_key(version))
+    yield from with_range(whole, version)
     if version.tags:
         yield read("s3:GetObjectTagging", **named)
     if "acls" in state.features:

@@ -6,12 +6,13 @@ executes the actions.
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import count
 from typing import Final
 
 from tracegen.amberio.model.request import Request, rule
 from tracegen.amberio.model.rules.versions import is_locked
 from tracegen.amberio.model.state import Snapshot, State
-from tracegen.amberio.model.steps import ROOT, Step
+from tracegen.amberio.model.steps import ROOT, Content, Step
 
 FEATURE_OF: Final = {
     **dict.fromkeys(("RestartAll", "CutPower", "ChangeSetting", "ChangeAgreedSetting"), "restarts"),
@@ -22,6 +23,7 @@ FEATURE_OF: Final = {
     **dict.fromkeys(("ExchangeDisk", "ReplaceFailedDisk"), "disk_changes"),
     "SkewClocks": "wrong_clocks",
     "Recode": "erasure",
+    "AwaitCollection": "eager_collection",
     "Drain": "administration",
 }
 NOT_ON_DISKS: Final = ("day", "learned", "disk_backup", "codes", "are_targets_up", "cloud")
@@ -35,7 +37,7 @@ def pass_days(request: Request) -> None:
 
 @rule("operator:RestartAll", "operator:CutPower", "operator:ChangeSetting", "operator:ChangeAgreedSetting")
 @rule("operator:ReplaceDisk", "operator:Heal", "operator:Drain", "operator:AbandonKey", "operator:SkewClocks")
-@rule("operator:ExchangeDisk", "operator:ReplaceFailedDisk")
+@rule("operator:ExchangeDisk", "operator:ReplaceFailedDisk", "operator:AwaitCollection")
 def maintain(request: Request) -> None:
     """Check that the run has the feature for a maintenance action, and that the action's node is a member."""
     request.require(FEATURE_OF[request.step.name] in request.state.features, "the cluster is not set up for it")
@@ -111,6 +113,26 @@ def steps_of_recreation(state: State, step: Step) -> Iterator[Step]:
                 yield by_root("s3:DeleteObject", Key=key, VersionId=version.id, BypassGovernanceRetention=bypasses)
         yield by_root("s3:DeleteBucket")
     yield Step(step.number, step.parameters["owner"], "s3:CreateBucket", Bucket=bucket.name)
+
+
+@rule("operator:FillBucket")
+def fill_bucket(request: Request) -> None:
+    """Check that `Bucket` names a bucket or a shared origin. The steps of `steps_of_filling` change the state."""
+    request.require(request["Bucket"] in {*request.state.own_buckets, *request.state.cloud}, "there is no such bucket")
+
+
+def steps_of_filling(state: State, step: Step) -> Iterator[Step]:
+    """Yield the steps that put a small object at each of the step's `keys`, and then delete those in `deleted`.
+
+    Server-chosen values are named after their steps, so each step needs its own number. Step 7 yields -700, -701, ...
+    """
+    name, numbers = step.parameters["Bucket"], count(-100 * step.number, -1)
+    api, caller = ("cloud", ROOT) if name in state.cloud else ("s3", state.buckets[name].owner)
+    for position, key in enumerate(step.parameters.get("keys", ())):
+        body = Content(step.number, 200 + position)
+        yield Step(next(numbers), caller, f"{api}:PutObject", Bucket=name, Key=key, Body=body)
+    for key in step.parameters.get("deleted", ()):
+        yield Step(next(numbers), caller, f"{api}:DeleteObject", Bucket=name, Key=key)
 
 
 @rule("operator:CheckLateAttempt", "late:PutObject")

@@ -86,8 +86,8 @@ def warm(request: Request) -> Document:
     """
     bucket, origin = _attached(request)
     renew(request.state, bucket.name, origin, request["prefix"] or "")
-    objects = request.state.cloud[origin.url].objects
-    found = {key: own[0] for key, own in objects.items() if key.startswith(request["prefix"] or "")}
+    at, prefix = request.state.cloud[origin.url], request["prefix"] or ""
+    found = {key: version for key in at.objects if key.startswith(prefix) and (version := at.current(key))}
     skipped = {key: ANY for key, version in found.items() if "SSECustomerKeyMD5" in version.encryption}
     sizes = [len(version.body) for key, version in found.items() if key not in skipped]
     return {"objects": len(sizes), "size_bytes": sum(sizes), "skipped": skipped}

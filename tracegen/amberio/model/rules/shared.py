@@ -7,37 +7,43 @@ When another writer changes a key, the key's former state is added to `State.out
 the oldest such state. If the response does not match, that state is discarded, and the next one is tried. Thus no read
 may return an older state than an earlier read did. A list does the same for all its keys at once: each key gets the
 oldest state that fits the response, and loses the states before that one.
+
+A state has only the key's current version, and is empty for a delete marker, because the cache keeps no other versions.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final
 
 from tracegen.amberio.model import access
 from tracegen.amberio.model.patterns import ANY, OneOf, matches
 from tracegen.amberio.model.principals import DENIED
-from tracegen.amberio.model.request import INVALID, Request, is_read, read, rule
-from tracegen.amberio.model.rules.objects import customer_key
+from tracegen.amberio.model.request import INVALID, Refusal, Request, is_read, read, rule
+from tracegen.amberio.model.rules.objects import customer_key, with_range
 from tracegen.amberio.model.rules.origins import check_may_be_shared, is_offered, renew
 from tracegen.amberio.model.state import Attachment, Bucket, State, Version
-from tracegen.amberio.model.steps import ROOT, Document, Step, common_prefix
+from tracegen.amberio.model.steps import ROOT, Chosen, Document, Step, common_prefix
 
 NO_CACHE: Final = {"cache-control": "no-cache"}
 _BAD_STATE: Final = "409 InvalidBucketState"
 
 
 def with_origins(state: State) -> State:
-    """Return a view of the state in which each shared bucket contains the objects and uploads of its origin.
+    """Return a view of the state in which each shared bucket has the objects, uploads and versioning of its origin.
 
     Changing these objects and uploads through the view also changes them in `state`.
     """
     views = {name: (each, state.cloud[each.origin.url]) for name, each in state.buckets.items() if each.origin}
-    shared = {name: replace(each, objects=at.objects, uploads=at.uploads) for name, (each, at) in views.items()}
+    shared = {
+        name: replace(each, objects=at.objects, uploads=at.uploads, versioning=at.versioning)
+        for name, (each, at) in views.items()
+    }
     return replace(state, buckets=state.buckets | shared)
 
 
 @rule("cloud:PutObject", "cloud:DeleteObject", "cloud:PutObjectTagging", "cloud:GetObject", "cloud:GetObjectTagging")
+@rule("cloud:UploadPart", "cloud:CompleteMultipartUpload", "cloud:CopyObject", "cloud:PutBucketVersioning")
 def at_origin(request: Request) -> Any:
     request.step = Step(request.step.number, ROOT, request.step.operation, **request.step.arguments)
     with _outdating(request.state, request["Bucket"]):
@@ -48,6 +54,8 @@ def at_origin(request: Request) -> Any:
 def get_object(request: Request) -> Document:
     origin, view, path = _origin(request), with_origins(request.state), (request["Bucket"], request["Key"])
     outdated = () if request.given("PartNumber", "SSECustomerKey") else request.state.outdated.get(path, ())
+    if request["VersionId"]:
+        return _get_version(request, () if _revalidates(request, origin) else outdated)
     if request.state.expired.get(path):
         request.state = replace(request.state, expired=request.state.expired | {path: ()})
     if outdated and _revalidates(request, origin):
@@ -55,6 +63,25 @@ def get_object(request: Request) -> Document:
     elif outdated:
         view.buckets[request["Bucket"]].objects = {request["Key"]: outdated[0]}
         request.otherwise = replace(request.state, outdated=request.state.outdated | {path: outdated[1:]})
+    return _get_from(request, view)
+
+
+def _get_version(request: Request, outdated: Iterable[tuple[Version, ...]]) -> Document:
+    """Predict a read that names a version: from the origin, or from an outdated state in which it was current.
+
+    The response does not say which version is current, so the key keeps all its states.
+    """
+    for cached in (each for each in outdated if each and each[0].id == request["VersionId"]):
+        hit, view = Request(request.state, request.step), with_origins(request.state)
+        view.buckets[request["Bucket"]].objects = {request["Key"]: cached}
+        with suppress(Refusal):
+            if matches(response := _get_from(hit, view), request.found, dict(view.learned)) and not hit.errors:
+                return response
+        request.optional_errors += hit.errors
+    return _get_from(request, with_origins(request.state))
+
+
+def _get_from(request: Request, view: State) -> Document:
     response = {**_by_s3(request, view), "LastModified": ANY}
     optional = [name for name in response if name.startswith("Checksum") and request.step.name == "GetObject"]
     return response | {name: OneOf((response[name], None)) for name in optional}
@@ -71,7 +98,7 @@ def list_objects(request: Request) -> Any:
     state = request.state = request.state.copy()
     renew(state, name, origin, prefix)
     view = with_origins(state)
-    objects = view.buckets[name].objects = dict(view.buckets[name].objects)
+    objects = {key: _current(own) for key, own in view.buckets[name].objects.items()}
     etags = {each["Key"]: each["ETag"] for each in found.get("Contents", ())}
     ambiguous = set[str]()
     for key in (key for bucket, key in state.outdated if bucket == name and key.startswith(prefix)):
@@ -101,7 +128,26 @@ def list_objects(request: Request) -> Any:
     return page
 
 
-@rule("shared:GetObjectTagging", "shared:GetObjectAttributes", "shared:ListObjectVersions")
+@rule("shared:ListObjectVersions")
+def list_versions(request: Request) -> Any:
+    """Predict a list of the origin's versions, after which the cache serves no state that the list contradicts.
+
+    Only a list that is not divided into pages, and has no unusual delimiter, tells the cache of the keys that it omits.
+    """
+    name, prefix, delimiter = request["Bucket"], request["Prefix"] or "", request["Delimiter"] or ""
+    page = passed_on(request)
+    state = request.state = request.state.copy()
+    renew(state, name, _origin(request), prefix)
+    latest = {each["Key"]: each.get("ETag") for each in page["Versions"] + page["DeleteMarkers"] if each["IsLatest"]}
+    is_whole = not request.given("KeyMarker", "MaxKeys") and delimiter in ("", "/")
+    for key in (key for bucket, key in state.outdated if bucket == name and key.startswith(prefix)):
+        if key in latest or (is_whole and not common_prefix(key, prefix, delimiter)):
+            alike = (each for each in state.outdated[name, key] if (each[0].etag if each else None) == latest.get(key))
+            state.outdated[name, key] = tuple(alike)
+    return page
+
+
+@rule("shared:GetObjectTagging", "shared:GetObjectAttributes", "shared:GetBucketVersioning")
 @rule("shared:UploadPart", "shared:AbortMultipartUpload", "shared:ListParts", "shared:ListMultipartUploads")
 def passed_on(request: Request) -> Any:
     """Model a request that the cluster forwards to a shared bucket's origin, and return the predicted response."""
@@ -109,10 +155,11 @@ def passed_on(request: Request) -> Any:
     return _by_s3(request, with_origins(request.state))
 
 
-@rule("shared:CreateMultipartUpload")
+@rule("shared:CreateMultipartUpload", "cloud:CreateMultipartUpload")
 def create_upload(request: Request) -> Any:
-    response = passed_on(request)
-    upload = request.state.cloud[_origin(request).url].uploads[response["UploadId"]]
+    is_direct = request.step.api == "cloud"
+    response = at_origin(request) if is_direct else passed_on(request)
+    upload = request.state.cloud[request["Bucket"] if is_direct else _origin(request).url].uploads[response["UploadId"]]
     upload.initiator, upload.condition_keys = "", {}
     return response
 
@@ -168,6 +215,11 @@ def _revalidates(request: Request, origin: Attachment) -> bool:
     return request["Extra"] == NO_CACHE or not origin.settings["ttl_s"]
 
 
+def _current(versions: tuple[Version, ...]) -> tuple[Version, ...]:
+    """Return the state in which the cache knows a key that has these versions."""
+    return tuple(each for each in versions[:1] if not each.is_marker)
+
+
 def _is_listed_as(request: Request, versions: tuple[Version, ...], etag: str | None) -> bool:
     """Return whether a list shows a state of a key with this ETag. None stands for a key that the list omits."""
     return bool(etag) and matches(versions[0].etag, etag, dict(request.state.learned)) if versions else not etag
@@ -189,14 +241,14 @@ def _outdating(state: State, url: str, writer: str = "") -> Iterator[None]:
     yield
     for key in (key for key in before | after if before.get(key) is not after.get(key)):
         for name in (name for name, each in state.buckets.items() if each.origin and each.origin.url == url):
-            earlier = (*state.outdated.get((name, key), ()), before.get(key, ()))
+            earlier = (*state.outdated.get((name, key), ()), _current(before.get(key, ())))
             state.outdated[name, key] = () if name == writer else earlier
         state.expired.pop((writer, key), None)
 
 
-def _read_object(api: str, bucket: Bucket, key: str) -> Step:
-    needed = customer_key(version) if (version := bucket.current(key)) else None
-    return read(f"{api}:GetObject", Bucket=bucket.name, Key=key, SSECustomerKey=needed)
+def _read_object(api: str, bucket: Bucket, key: str, version_id: str | Chosen | None = None) -> Step:
+    needed = customer_key(version) if (version := bucket.find(key, version_id)) else None
+    return read(f"{api}:GetObject", Bucket=bucket.name, Key=key, VersionId=version_id, SSECustomerKey=needed)
 
 
 def read_back(state: State) -> Iterator[Step]:
@@ -205,12 +257,16 @@ def read_back(state: State) -> Iterator[Step]:
     A bucket's lists come last, as they may replace cache entries.
     """
     for bucket in state.cloud.values():
-        for key, (version,) in bucket.objects.items():
+        for key, (version, *_) in bucket.objects.items():
             yield _read_object("cloud", bucket, key)
             if version.tags:
                 yield read("cloud:GetObjectTagging", Bucket=bucket.name, Key=key)
     for bucket in (each for each in with_origins(state).buckets.values() if each.origin):
         for key in sorted({*bucket.objects, *(key for name, key in state.outdated if name == bucket.name)}):
-            yield _read_object("shared", bucket, key)
+            yield from with_range(_read_object("shared", bucket, key), bucket.current(key))
+            for version in bucket.objects.get(key, ()) if bucket.versioning else ():
+                yield from with_range(_read_object("shared", bucket, key, version.id), version)
         yield read("shared:ListObjectsV2", Bucket=bucket.name, EncodingType="url")
+        if bucket.versioning:
+            yield read("shared:ListObjectVersions", Bucket=bucket.name, EncodingType="url")
         yield read("shared:ListMultipartUploads", Bucket=bucket.name, EncodingType="url")

@@ -1,8 +1,9 @@
 """The model's rules for S3 multipart uploads."""
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 
 from tracegen.amberio.model import access
 from tracegen.amberio.model.access import bucket_of, is_allowed
@@ -157,7 +158,17 @@ def etag_of_parts(request: Request, parts: tuple[Part, ...]) -> str | Chosen:
     """Return the ETag of a multipart object, or a placeholder if the server has chosen the ETag of any part."""
     if any(isinstance(part.etag, Chosen) for part in parts):
         return request.chosen("ETag")
-    return f'"{hashlib.md5(b"".join(hashlib.md5(part.body).digest() for part in parts)).hexdigest()}-{len(parts)}"'
+    return multipart_etag([part.body for part in parts])
+
+
+def multipart_etag(bodies: Sequence[bytes]) -> str:
+    """Return the usual ETag of an object whose parts have these bodies."""
+    return f'"{hashlib.md5(b"".join(hashlib.md5(body).digest() for body in bodies)).hexdigest()}-{len(bodies)}"'
+
+
+def split(body: bytes, starts: Sequence[int]) -> list[bytes]:
+    """Cut a body into the parts that begin at the given offsets."""
+    return [body[start:stop] for start, stop in pairwise((*starts, len(body)))]
 
 
 def read_back(state: State) -> Iterator[Step]:

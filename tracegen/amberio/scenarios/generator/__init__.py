@@ -1,1 +1,1 @@
-"""The generation of scenarios from seeds: a `base` scenario, its `extensions`, and `variations` for search."""
+"""The generation of scenarios from seeds: a `base` scenario, its `extensions`, and `triggers` at trace events."""

@@ -76,6 +76,12 @@ async def change_setting(operator: ModelOperator, key: str, value: object) -> No
     await operator.restart_in_turn(*operator.members)
 
 
+async def await_collection(operator: ModelOperator) -> None:
+    """Wait until the collectors have seen the current garbage, and have made another pass after its grace period."""
+    shape = operator.deployment.shape
+    await asyncio.sleep(max(shape.parts_grace_s, shape.tombstone_grace_s) + 2 * shape.parts_every_s)
+
+
 async def change_agreed_setting(operator: ModelOperator, key: str, value: object) -> None:
     """Change a setting ("section.name") on which all nodes must agree, by restarting all nodes together.
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from tracegen.amberio.model.rules.exclusive import steps_of_conflict
-from tracegen.amberio.model.rules.operator import steps_of_late_attempt, steps_of_recreation
+from tracegen.amberio.model.rules.operator import steps_of_filling, steps_of_late_attempt, steps_of_recreation
 from tracegen.amberio.model.rules.origins import SHORT_TTL_S
 from tracegen.amberio.model.steps import Step
 from tracegen.amberio.sequences.actions import (
@@ -25,6 +25,7 @@ from tracegen.amberio.sequences.actions.operator import ModelOperator
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_origin,
     "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
+    "AwaitCollection": nodes.await_collection,
     "CycleOrigin": origins.cycle_origin,
     "AttachExclusive": origins.attach,
     "ChangeExclusive": origins.change,
@@ -81,9 +82,13 @@ LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "LoseSite
 This lets the next steps encounter transfers in progress, and objects that are not cached.
 """
 
+UNOBTRUSIVE: Final = ("AwaitCollection", "FillBucket")
+"""The actions that are taken like a client's request: during faults and other actions, and without a read-back."""
+
 SCRIPTS: Final = {
     "WriteAtOrigin": steps_of_conflict,
     "RecreateBucket": steps_of_recreation,
+    "FillBucket": steps_of_filling,
     "CheckLateAttempt": steps_of_late_attempt,
 }
 """The actions that consist of ordinary steps, each with the function that yields those steps."""

@@ -65,6 +65,7 @@ async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Rep
         if name != "ListObjects" or not message.next_page_token:
             break
         sent[0].page_token = message.next_page_token
+        await sender.pause_between_pages()
     trailers = Response(200, {each.encode(): value.encode() for each, value in result.trailers.items()}, b"")
     document = s3.decoded(sender, operation, trailers).document | _document(sender, whole) | {"Body": body}
     return Reply(error="304") if "not_modified" in document else Reply(document)

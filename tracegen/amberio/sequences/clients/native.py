@@ -62,6 +62,7 @@ async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Rep
         if not reply.document["next_cursor"]:
             return Reply(items)
         parameters["Cursor"] = reply.document["next_cursor"]
+        await sender.pause_between_pages()
     return Reply(error=f"more than {PAGES_MAX} pages")
 
 

@@ -62,6 +62,7 @@ async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Rep
             return Reply(whole)
         parameters = {field: each for field, each in parameters.items() if field not in markers}
         parameters |= following or {"Marker": page["Contents"][-1]["Key"]}
+        await sender.pause_between_pages()
     return Reply(error=f"more than {PAGES_MAX} pages")
 
 

@@ -1,7 +1,7 @@
 """The interface of the clients that turn steps into requests, and the sender that they use."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -26,6 +26,12 @@ class StepSender(Sender):
     deployment: Deployment
     setup: Setup
     invocation_id: str
+    pauses_s: Iterator[float]
+
+    async def pause_between_pages(self) -> None:
+        """Wait before the request for a list's next page, if the step's parameter `Pauses` has a pause left."""
+        if pause_s := next(self.pauses_s, 0):
+            await asyncio.sleep(pause_s)
 
     async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
         if self.cluster.state(self.node) == "gone":

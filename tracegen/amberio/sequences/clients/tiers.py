@@ -9,7 +9,8 @@ from urllib.parse import quote
 from tracegen.amberio.cluster.client.admin import json_reply
 from tracegen.amberio.cluster.client.sender import PAGES_MAX
 from tracegen.amberio.model.request import is_read
-from tracegen.amberio.model.steps import Reply
+from tracegen.amberio.model.rules.uploads import split
+from tracegen.amberio.model.steps import Document, Reply
 from tracegen.amberio.sequences.clients import s3
 from tracegen.amberio.sequences.clients.sender import StepSender
 from tracegen.core.cluster import Response
@@ -61,11 +62,33 @@ async def call_past(sender: StepSender, name: str, parameters: dict[str, Any]) -
 async def call_origin(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
     """Send an S3 request directly to an origin, bypassing the cluster, and return the decoded response.
 
-    The parameter `Bucket` is a URL such as "s3://sites/prefix/", whose prefix is put before `Key`.
+    The parameter `Bucket` is a URL such as "s3://sites/prefix/", whose prefix is put before `Key`. A PutObject with the
+    parameter `part_starts` is sent as a multipart upload, whose parts begin at those offsets.
     """
-    bucket, _, prefix = parameters["Bucket"].removeprefix("s3://").partition("/")
-    named = {"Bucket": bucket, "Key": prefix + parameters["Key"]}
-    return await s3.call(_OriginSender(**vars(sender) | {"key": None}), name, parameters | named)
+    if "part_starts" in parameters:
+        return await _put_in_parts(sender, parameters)
+    reply = await s3.call(_OriginSender(**vars(sender) | {"key": None}), name, _located(parameters))
+    if "Key" in (reply.document or ()):
+        reply.document.update(Bucket=parameters["Bucket"], Key=parameters["Key"])
+    return reply
+
+
+def _located(named: Document) -> dict[str, Any]:
+    """Return parameters whose `Bucket` is a URL with the bucket and key that the origin knows."""
+    bucket, _, prefix = named["Bucket"].removeprefix("s3://").partition("/")
+    key = {"Key": prefix + named["Key"]} if "Key" in named else {}
+    source = {"CopySource": _located(named["CopySource"])} if "CopySource" in named else {}
+    return {**named, "Bucket": bucket, **key, **source}
+
+
+async def _put_in_parts(sender: StepSender, put: dict[str, Any]) -> Reply:
+    bodies, parts = split(put.pop("Body"), put.pop("part_starts")), []
+    created = (await call_origin(sender, "CreateMultipartUpload", put)).document
+    named = {field: created[field] for field in ("Bucket", "Key", "UploadId")}
+    for number, body in enumerate(bodies, 1):
+        reply = await call_origin(sender, "UploadPart", named | {"PartNumber": number, "Body": body})
+        parts.append({"PartNumber": number, "ETag": reply.document["ETag"]})
+    return await call_origin(sender, "CompleteMultipartUpload", named | {"MultipartUpload": {"Parts": parts}})
 
 
 async def call_exclusive_origin(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:

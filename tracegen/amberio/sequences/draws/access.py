@@ -91,10 +91,6 @@ def caller(draw: Draw) -> Caller:
         expired = {key_id for key_id, each in state.sessions.items() if each.last_day < state.day}
         own = (each for each, account in issued.items() if account == draw.account and each not in expired)
         chosen = draw.existing(own, chosen, share=0.35)
-    if chosen in issued:
-        session = state.sessions.get(chosen)
-        draw.uses("web_identity" if session and session.provider else "sessions" if session else "users", 1.0)
-        draw.uses("tenants", issued[chosen] in state.tenants)
     return chosen
 
 

@@ -41,7 +41,8 @@ draws("grpc:DeleteObject", weight=2, feature="grpc")(lambda draw: _without(objec
 @draws("grpc:PutObject", "grpc:PutObjectStream", weight=3, feature="grpc")
 def grpc_put(draw: Draw) -> Document:
     drawn = _without(objects.put_object(draw), *(objects.HEADERS.keys() - {"ContentType"}))
-    return drawn | {"Size": draw.sometimes(7, share=0.08), "via": draw.pick("", "bearer")}  # no body has that size
+    wrong_bytes = 7 + (drawn["Body"].size_bytes == 7)
+    return drawn | {"Size": draw.sometimes(wrong_bytes, share=0.08), "via": draw.pick("", "bearer")}
 
 
 @draws("grpc:GetObject", "grpc:GetObjectStream", "grpc:HeadObject", weight=1.5, feature="grpc")
@@ -103,7 +104,7 @@ def get_blob(draw: Draw) -> Document:
     spans: list[Document] = [
         {},
         {},
-        {"Range": f"bytes={first}-{last}"},
+        {"Range": objects.range_header(draw, version)},
         {"Start": first},
         {"Start": first, "End": last + 1},
     ]
@@ -114,7 +115,7 @@ def get_blob(draw: Draw) -> Document:
 def list_blobs(draw: Draw) -> Document:
     named = _blob(draw)[0]
     prefix = named["Bucket"] + draw.pick("", "/", "/", "//a", f"/{named['Key']}")
-    return {"Prefix": prefix, "Limit": draw.sometimes(1, 2), "Exact": draw.sometimes(True)}
+    return {"Prefix": prefix, "Limit": draw.sometimes(1, 2), "Exact": draw.sometimes(True), **draw.delays()}
 
 
 draws("native:GetSlot", weight=0.4, feature="native")(lambda draw: any_bucket(draw) | {"Key": draw.pick(*KEYS)})

@@ -19,6 +19,11 @@ AWKWARD_KEYS: Final = (
     *("a//b", "a/", "/a", "a/../b", ".", "a b+c", "a%2Fb", "a?b#c&d=e", "<a>&'\"", "a\\b", "a0", "a*"),
     *("é", "e\u0301", "\uff5e", "\U0001f600", "a/" + "k" * 990, "_a", "null"),
 )
+LISTED_KEYS: Final = (
+    *("0", "a-", "a.b", "a/a", "a/b", "a/d/a", "a/d/b", "a/d/c", "a/e", "a0"),
+    *("ab", "b", "b/a", "b/b", "c/a", "c/b/a", "c/c", "d"),
+)
+"""The keys that fill a bucket with the feature `long_lists`. Some sort just before or after a common prefix."""
 REDRAWS: Final = 10
 SIZES: Final = (0, 1, 5, 10, 100, 1000, 5000)
 LARGE_SIZES: Final = (
@@ -53,20 +58,25 @@ class Draw:
         rival: A concurrent step, whose bucket and key the new step is to use.
         recent: The latest value of each parameter in earlier steps. With the feature `locality`, these values are
             preferred, so that one version, upload or table gets a long history.
+        keys: The keys from which those of new objects are drawn, if the run does not use all.
 
     Attributes:
         account: The account that will usually send the step. Draw functions may change it.
-        used: The features that the step exercises.
     """
 
     def __init__(
-        self, rng: random.Random, state: State, rival: Step | None = None, recent: Document | None = None
+        self,
+        rng: random.Random,
+        state: State,
+        rival: Step | None = None,
+        recent: Document | None = None,
+        keys: Sequence[str] = (),
     ) -> None:
         self.rival = rival.parameters if rival else {}
         self.rng = rng
         self.state = state
         self.account = ACCOUNTS[self.maybe(0.25)]
-        self.used: set[str] = set()
+        self._keys = keys
         self._recent = recent if recent and self.uses("locality", 0.8) else {}
         self.must_fail = False
         """Whether the generator may keep the step only if the model predicts an error."""
@@ -106,15 +116,8 @@ class Draw:
             raise Prerequisite(operation)
 
     def uses(self, feature: str, share: float = 0.3) -> bool:
-        """Decide with probability `share` that this step uses a feature, and record that in `used`.
-
-        Returns:
-            Whether the step uses the feature. This is always false if the run lacks the feature.
-        """
-        is_used = feature in self.state.features and self.maybe(share)
-        if is_used:
-            self.used.add(feature)
-        return is_used
+        """Return True with probability `share` if the run has the feature, and otherwise False."""
+        return feature in self.state.features and self.maybe(share)
 
     def bucket(self) -> Bucket:
         """Draw a bucket, and make its owner the step's usual caller.
@@ -137,7 +140,7 @@ class Draw:
             return str(self._recent["Key"])
         if bucket.objects and self.maybe(share):
             return self.pick(*bucket.objects)
-        key = self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)
+        key = self.rng.choice(self._keys or (AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS))
         if "archive" in self.state.features and (not is_offered(key) or "//" in f"/{key}" or "\\" in key):
             return KEYS[0]  # The default origin is not tested, so it may take such a key for another.
         return key if is_offered(key) or "exclusive_origins" not in self.state.features else KEYS[0]
@@ -163,14 +166,30 @@ class Draw:
         drawn = (self.version() for _ in range(REDRAWS))
         return next((each for each in drawn if has(each[1])), None) or self.version()
 
-    def content(self) -> Content:
-        """Draw the body of an object or part. Some bodies are equal, so that the server shares their stored parts."""
-        size_bytes = self.pick(*(LARGE_SIZES if self.uses("large_bodies", 0.4) else SIZES))
+    def content(self, size_bytes: int | None = None) -> Content:
+        """Draw the body of an object or part. Some bodies are equal, so that the server shares their stored parts.
+
+        The size is random unless it is given. A body for S3 Select has whole records, and so may have another size.
+        """
+        if size_bytes is None:
+            sizes = LARGE_SIZES if self.uses("large_bodies", 0.4) else SIZES
+            size_bytes = self.rng.randint(0, max(sizes)) if self.maybe(0.3) else self.pick(*sizes)
         if self.uses("select", 0.7):
             given = self.pick(*FORMATS, *3 * FORMATS[:1])  # parts of one format add up to an object with records
             repeats = 1 + size_bytes // len(given.body) if given in PLAIN_LINES else 1
             return Records(FORMATS.index(given), repeats * len(given.body))
         return Content(0 if self.maybe(0.3) else self.rng.randrange(1000), size_bytes)
+
+    def delays(self) -> dict[str, Any]:
+        """Draw the parameters `Pauses` and `Stalls`, which let background work overtake a list (`Requests.execute`)."""
+        if not self.uses("long_lists", 0.7):
+            return {}
+        waits = sorted(self.some(range(self.pick(6, 12, 40))))
+        stalls = {wait: (self.pick("late_call", "late_response"), self.pick(0.05, 0.9, 0.9, 2.5)) for wait in waits}
+        return {
+            "Pauses": self.sometimes(self.rng.choices((0, 0.05, 1.1, 3.5), k=3), share=0.6),
+            "Stalls": self.sometimes(stalls, share=0.6),
+        }
 
     def day(self) -> Moment:
         """Draw a midnight: usually one within the next ten days, and sometimes the start of the current day."""

@@ -6,10 +6,10 @@ Clients' requests to such a bucket are drawn as for any other bucket.
 from dataclasses import replace
 from typing import Any, Final
 
-from tracegen.amberio.model.state import Bucket
+from tracegen.amberio.model.state import PART_BYTES_MIN, Bucket
 from tracegen.amberio.model.steps import ROOT, Content, Document, Step
 from tracegen.amberio.sequences.draws import objects
-from tracegen.amberio.sequences.draws.draw import BUCKETS, DRAWS, Draw, Prerequisite, draws, without_none
+from tracegen.amberio.sequences.draws.draw import BUCKETS, DRAWS, LISTED_KEYS, Draw, Prerequisite, draws, without_none
 
 MODES: Final = ("write_through", "write_back")
 _IN_CONFLICTS: Final = (*3 * ("GetObject", "PutObject"), *2 * ("DeleteObject",), "HeadObject", "PutObjectTagging")
@@ -24,7 +24,9 @@ def attach(draw: Draw) -> Document:
         raise Prerequisite("s3:CreateBucket")
     bucket = draw.state.buckets[draw.pick(*names)]
     keys = {draw.key(bucket, 0) for _ in range(draw.pick(0, 3, 6))} - bucket.objects.keys()
-    existing = [{"Key": key, "Body": draw.content(), **_properties(draw, bucket)} for key in sorted(keys)]
+    if draw.uses("long_lists", 0.7):
+        keys |= {key for key in LISTED_KEYS if key not in bucket.objects and draw.maybe()}
+    existing = [{"Key": key, **_sent(draw, draw.content()), **_properties(draw, bucket)} for key in sorted(keys)]
     return {"bucket": bucket.name, "url": _new_url(draw), "mode": draw.pick(*MODES), "existing": existing}
 
 
@@ -67,8 +69,17 @@ def _theirs(draw: Draw, bucket: Bucket, key: str) -> Document:
     label_of = draw.sometimes(like, share=0.5)
     body = Content(draw.rng.getrandbits(32), size_bytes + (label_of == key))  # an edit is noticed by its size
     return without_none(
-        Body=body, label_of=label_of, with_digests=label_of and draw.maybe(), **_properties(draw, bucket)
+        **_sent(draw, body), label_of=label_of, with_digests=label_of and draw.maybe(), **_properties(draw, bucket)
     )
+
+
+def _sent(draw: Draw, body: Content) -> dict[str, Any]:
+    """Draw how another writer sends a body: in one request, or in parts that begin at the offsets `part_starts`."""
+    if not draw.uses("uploads", 0.5):
+        return {"Body": body}
+    starts = range(PART_BYTES_MIN, body.size_bytes + 1, PART_BYTES_MIN)
+    later = draw.rng.sample(starts, min(len(starts), draw.rng.randrange(objects.PARTS_MAX)))
+    return {"Body": body, "part_starts": [0, *sorted(later)]}
 
 
 def _request(draw: Draw, name: str) -> tuple[str, Document]:

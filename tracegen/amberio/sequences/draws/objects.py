@@ -1,19 +1,23 @@
 """Random parameters for S3's objects, uploads and lists. All ways of writing an object share `properties`."""
 
+from itertools import accumulate, pairwise
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
+from tracegen.amberio.cluster.sim.small_limits import ALL_UNITS, USUAL_UNITS, near_boundary
 from tracegen.amberio.model.access import tag_set
 from tracegen.amberio.model.rules.objects import CUSTOMER_KEYS, customer_key
 from tracegen.amberio.model.rules.uploads import part_entry
 from tracegen.amberio.model.rules.versions import digest
-from tracegen.amberio.model.state import INLINE_BYTES_MAX, Bucket, Upload, Version
-from tracegen.amberio.model.steps import ACCOUNTS, Document, Moment
+from tracegen.amberio.model.state import PART_BYTES_MIN, Bucket, Upload, Version
+from tracegen.amberio.model.steps import ACCOUNTS, Content, Document, Moment
 from tracegen.amberio.sequences.draws.access import acl, acl_or_document
 from tracegen.amberio.sequences.draws.draw import TAGS, Draw, draws, without_none
 
 ALGORITHMS: Final = ("CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256")
 MODES: Final = ("GOVERNANCE", "COMPLIANCE")
+PARTS_MAX: Final = 5
+"""The number of parts at which an upload is usually completed at the latest."""
 OTHER_ETAG: Final = f'"{32 * "0"}"'
 HEADERS: Final[Document] = {
     "ContentType": ("text/plain", "text/html; charset=utf-8"),
@@ -76,8 +80,7 @@ def _etag(draw: Draw, version: Version | None) -> object:
     return version.etag if version and version.etag and draw.maybe(0.6) else draw.pick(OTHER_ETAG, OTHER_ETAG, "*")
 
 
-def _body(draw: Draw, algorithm: str | None) -> Document:
-    body = draw.content()
+def _body(draw: Draw, body: Content, algorithm: str | None) -> Document:
     if not draw.uses("checksums", 0.2):
         return {"Body": body}
     algorithm = draw.pick(algorithm or "MD5", "MD5")
@@ -106,10 +109,28 @@ def copy_source(draw: Draw) -> tuple[dict[str, Any], Version]:
 
 
 def offsets(draw: Draw, version: Version) -> list[int]:
-    """Draw two sorted byte offsets in a version's body, from its ends, its middle and the 64 KiB boundary."""
+    """Draw two sorted byte offsets from 0 to the size of a version's body.
+
+    Each offset is uniformly random, or within a byte of a boundary. The boundaries are the ends and the middle of the
+    body or of one of its parts, and the places at which the server cuts either into pages, pieces or frames.
+    """
     size_bytes = len(version.body)
-    edges = (0, 1, size_bytes // 2, size_bytes - 1, size_bytes, INLINE_BYTES_MAX - 1, INLINE_BYTES_MAX)
-    return sorted(draw.rng.choices([each for each in edges if 0 <= each <= size_bytes], k=2))
+    parts = list(pairwise(accumulate((len(part.body) for part in version.parts), initial=0)))
+    units = ALL_UNITS if "small_limits" in draw.state.features else USUAL_UNITS
+
+    def offset() -> int:
+        start, stop = draw.pick((0, size_bytes), *parts)
+        edge = draw.pick(start, start, (start + stop) // 2, stop, stop) + draw.pick(-1, 0, 1)
+        cut = start + near_boundary(draw.rng, draw.pick(stop - start, draw.rng.randint(0, stop - start)), units)
+        return min(max(draw.pick(edge, edge, cut, draw.rng.randint(0, size_bytes)), 0), size_bytes)
+
+    return sorted((offset(), offset()))
+
+
+def range_header(draw: Draw, version: Version) -> str:
+    """Draw a Range header in any of its three forms. The range may reach beyond the version's body."""
+    (first, last), size_bytes = offsets(draw, version), len(version.body)
+    return "bytes=" + draw.pick(*3 * [f"{first}-{last}"], f"{first}-", f"-{size_bytes - first or size_bytes + 1}")
 
 
 @draws("s3:PutObject", weight=20)
@@ -117,7 +138,7 @@ def put_object(draw: Draw) -> Document:
     drawn = properties(draw, bucket := draw.bucket())
     return {
         **drawn,
-        **_body(draw, drawn.get("ChecksumAlgorithm")),
+        **_body(draw, draw.content(), drawn.get("ChecksumAlgorithm")),
         **write_conditions(draw, bucket.current(drawn["Key"])),
     }
 
@@ -134,9 +155,8 @@ def copy_object(draw: Draw) -> Document:
 @draws("s3:HeadObject", weight=3)
 def get_object(draw: Draw) -> Document:
     drawn, version = draw.version()
-    if draw.maybe(0.3):
-        first, last = offsets(draw, version)
-        drawn["Range"] = "bytes=" + draw.pick(f"{first}-{last}", f"{first}-", f"-{last + 1}")
+    if draw.maybe(0.4):
+        drawn["Range"] = range_header(draw, version)
     elif draw.maybe(0.5 if version.parts else 0.05):
         drawn["PartNumber"] = draw.rng.randint(1, len(version.parts) + 2)
     if draw.uses("metadata", 0.1):
@@ -224,7 +244,8 @@ def _upload(draw: Draw) -> tuple[dict[str, Any], Upload, Bucket]:
     bucket = draw.existing((each for each in draw.state.buckets.values() if each.uploads), draw.bucket())
     draw.account = bucket.owner
     draw.needs(bucket.uploads, "s3:CreateMultipartUpload")
-    upload_id = draw.existing(bucket.uploads, "absent", share=0.97)
+    most = 1 if draw.maybe(0.7) else None  # The oldest upload is preferred, so that it gets finished.
+    upload_id = draw.existing(list(bucket.uploads)[:most], "absent", share=0.97)
     upload = bucket.uploads.get(upload_id) or Upload("a", "", Version(modified=Moment(0)), {})
     return (
         {"Bucket": bucket.name, "Key": draw.existing([upload.key], "b", share=0.97), "UploadId": upload_id},
@@ -235,9 +256,25 @@ def _upload(draw: Draw) -> tuple[dict[str, Any], Upload, Bucket]:
 
 def _part(draw: Draw) -> tuple[dict[str, Any], Upload]:
     named, upload, _ = _upload(draw)
-    number = len(upload.parts) + 1 if draw.maybe(0.6) else draw.pick(1, 9, 10, 10_000)
+    draw.needs(not _is_full(upload) or draw.maybe(0.3), "s3:CompleteMultipartUpload")
+    following = min(set(range(1, len(upload.parts) + 2)) - upload.parts.keys())
+    number = following if draw.maybe(0.75) else draw.pick(1, 9, 10, 10_000)
     named |= {"PartNumber": number, "SSECustomerKey": _customer_key(draw, upload.version)}
     return named | _repeated(draw, upload), upload
+
+
+def _is_full(upload: Upload) -> bool:
+    """Return whether an upload has enough parts, or ends with a part that is too small for another to follow."""
+    parts = upload.parts
+    return len(parts) >= PARTS_MAX or (bool(parts) and len(parts[max(parts)].body) < PART_BYTES_MIN)
+
+
+def _part_content(draw: Draw, upload: Upload) -> Content:
+    """Draw the body of a part. It is often as large as the upload's first part, and is sometimes empty."""
+    if upload.parts and draw.maybe():
+        return draw.content(0 if draw.maybe(0.15) else len(upload.parts[min(upload.parts)].body))
+    content = draw.content()
+    return content if content.size_bytes >= PART_BYTES_MIN else draw.content()
 
 
 def _repeated(draw: Draw, upload: Upload) -> dict[str, Any]:
@@ -258,7 +295,7 @@ def create_upload(draw: Draw) -> Document:
 def upload_part(draw: Draw) -> Document:
     named, upload = _part(draw)
     algorithm = upload.version.checksum.algorithm if upload.version.checksum else None
-    return {**named, **_body(draw, algorithm), "ChecksumAlgorithm": algorithm}
+    return {**named, **_body(draw, _part_content(draw, upload), algorithm), "ChecksumAlgorithm": algorithm}
 
 
 @draws("s3:UploadPartCopy", weight=4, feature="uploads")
@@ -267,16 +304,18 @@ def upload_part_copy(draw: Draw) -> Document:
     return {
         **source,
         **_part(draw)[0],
-        "CopySourceRange": draw.sometimes("bytes={}-{}".format(*offsets(draw, version))),
+        "CopySourceRange": draw.sometimes("bytes={}-{}".format(*offsets(draw, version)), share=0.6),
     }
 
 
 @draws("s3:CompleteMultipartUpload", weight=5, feature="uploads")
 def complete_upload(draw: Draw) -> Document:
     named, upload, bucket = _upload(draw)
-    draw.needs(len(upload.parts) >= draw.pick(1, 2), "s3:UploadPart")
-    parts = [part for _, part in sorted(upload.parts.items()) if draw.maybe(0.8)]
-    entries = [{**part_entry(upload, part), **({"ETag": OTHER_ETAG} if draw.maybe(0.1) else {})} for part in parts]
+    wanted = min(draw.rng.randint(1, PARTS_MAX + 2), PARTS_MAX)  # This is drawn again after each new part.
+    draw.needs(len(upload.parts) >= wanted or _is_full(upload), "s3:UploadPart")
+    parts = [part for _, part in sorted(upload.parts.items()) if draw.maybe(0.93)]
+    parts = [part for part in parts if len(part.body) >= PART_BYTES_MIN or part is parts[-1] or draw.maybe(0.3)]
+    entries = [{**part_entry(upload, part), **({"ETag": OTHER_ETAG} if draw.maybe(0.03) else {})} for part in parts]
     return named | {
         "MultipartUpload": {"Parts": entries[::-1] if draw.maybe(0.05) else entries},
         "MpuObjectSize": draw.sometimes(sum(len(part.body) for part in parts), 3, share=0.15),
@@ -309,7 +348,8 @@ def _listing(draw: Draw, marker: str, limit: str = "MaxKeys") -> dict[str, Any]:
         "Delimiter": draw.sometimes("/", "/", "/", "b", "//", share=0.4),
         "EncodingType": draw.sometimes("url", share=0.5),
         marker: draw.sometimes("0", "a/", draw.key(bucket), share=0.4),
-        limit: draw.sometimes(1, 2, 3, share=0.5),
+        limit: draw.pick(2, 3, 5) if draw.uses("long_lists", 0.5) else draw.sometimes(1, 2, 3, share=0.5),
+        **draw.delays(),
     }
 
 

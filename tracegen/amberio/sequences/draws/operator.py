@@ -8,7 +8,7 @@ from tracegen.amberio.model.rules.operator import FEATURE_OF
 from tracegen.amberio.model.state import MASTER_KEYS
 from tracegen.amberio.model.steps import ACCOUNTS, ROOT, Document
 from tracegen.amberio.sequences.draws.draw import Draw, draws
-from tracegen.amberio.sequences.features import DISKS, MACHINES
+from tracegen.amberio.sequences.features import DISKS_PER_NODE, MACHINES
 
 SETTINGS: Final = (("limits.cache_bytes", 1), ("limits.cache_bytes", 8192), ("advanced.list_page_paths", 2))
 AGREED_SETTINGS: Final = ("healing.tombstone_grace_s", "encryption.rotation_grace_s")
@@ -70,8 +70,11 @@ _ACTIONS: Final[Mapping[str, tuple[float, Callable[[Draw], Document]]]] = {
     "BackUp": (1, nothing),
     "Restore": (1.5, nothing),
     "ReplaceDisk": (0.6, _node),
-    "ExchangeDisk": (1.5, lambda draw: _node(draw, position=draw.rng.randrange(DISKS), weight=draw.pick(0.5, 1, 3))),
-    "ReplaceFailedDisk": (1.5, lambda draw: _node(draw, position=draw.rng.randrange(DISKS))),
+    "ExchangeDisk": (
+        1.5,
+        lambda draw: _node(draw, position=draw.rng.randrange(DISKS_PER_NODE), weight=draw.pick(0.5, 1, 3)),
+    ),
+    "ReplaceFailedDisk": (1.5, lambda draw: _node(draw, position=draw.rng.randrange(DISKS_PER_NODE))),
     "Heal": (0.8, lambda draw: _node(draw, corrupts_rows=draw.maybe())),
     "AddNode": (0.7, lambda draw: {"new": _spare(draw)}),
     "RemoveNode": (1, lambda draw: _node(draw, is_dead=draw.maybe())),
@@ -80,6 +83,7 @@ _ACTIONS: Final[Mapping[str, tuple[float, Callable[[Draw], Document]]]] = {
     "Recode": (0.8, lambda draw: {"bucket": draw.bucket().name, "code": draw.pick(*CODES)}),
     "SkewClocks": (3, lambda draw: _node(draw, days=draw.pick(2, 20))),
     "Drain": (0.4, _node),
+    "AwaitCollection": (15, nothing),
 }
 _ENDPOINTS: Final[Mapping[str, Callable[[Draw], Document]]] = {
     **dict.fromkeys(("GetOpenApi", "GetCluster", "GetMembership", "ListTraces"), nothing),

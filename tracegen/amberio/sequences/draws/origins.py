@@ -17,12 +17,19 @@ NAMES: Final = ("edge-1", "edge-2", "edge-3")
 _WEIGHTS: Final = {
     "GetObject": 20,
     "PutObject": 8,
+    "ListObjectVersions": 2,
     **dict.fromkeys(("HeadObject", "DeleteObject", "CopyObject", "ListObjects", "ListObjectsV2"), 3),
     **dict.fromkeys(("PostObject", "DeleteObjects", "PutObjectTagging", "PutBucketPolicy"), 1),
     **dict.fromkeys(("UploadPart", "UploadPartCopy", "CompleteMultipartUpload"), 1),
-    **dict.fromkeys(("GetObjectTagging", "DeleteObjectTagging", "GetObjectAttributes", "ListObjectVersions"), 0.5),
+    **dict.fromkeys(("GetObjectTagging", "DeleteObjectTagging", "GetObjectAttributes", "GetBucketVersioning"), 0.5),
     **dict.fromkeys(("CreateMultipartUpload", "AbortMultipartUpload", "ListParts", "ListMultipartUploads"), 0.4),
     **dict.fromkeys(("PutBucketVersioning", "PutBucketEncryption", "DeleteBucket"), 0.3),
+}
+_OTHER_WRITERS_WEIGHTS: Final = {
+    "PutObject": 8,
+    "DeleteObject": 2,
+    **dict.fromkeys(("PutObjectTagging", "CopyObject"), 1),
+    **dict.fromkeys(("CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload"), 0.5),
 }
 
 
@@ -71,6 +78,19 @@ def cycle_origin(draw: Draw) -> Document:
     return {"bucket": bucket.name, "prefix": f"cycle-{draw.rng.getrandbits(32)}", "modes": modes, "deleted": deleted}
 
 
+@draws("cloud:PutBucketVersioning", feature="versioned_origins")
+def put_versioning(draw: Draw) -> Document:
+    at = _origins_bucket(draw)
+    status = "Suspended" if at.versioning == "Enabled" and draw.maybe() else "Enabled"
+    return {"Bucket": at.name, "VersioningConfiguration": {"Status": status}}
+
+
+def _origins_bucket(draw: Draw) -> Bucket:
+    origin = _shared_bucket(draw).origin
+    assert origin is not None
+    return draw.state.cloud[origin.url]
+
+
 def _shared_bucket(draw: Draw) -> Bucket:
     """Draw a shared bucket, filled with its origin's objects. The first is preferred, so that steps hit its cache."""
     shared = [each for each in with_origins(draw.state).buckets.values() if each.origin]
@@ -81,20 +101,22 @@ def _shared_bucket(draw: Draw) -> Bucket:
 
 
 def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
-    """Draw the parameters of the S3 operation `name` in this bucket, without version ids or date conditions.
+    """Draw the parameters of the S3 operation `name` in this bucket, without conditions on dates.
 
-    The origin has no versions, and the cache knows no exact dates.
+    The cache knows no exact dates. A few steps may come before the origin gets versioning, and leave null versions.
     """
+    if draw.uses("versioned_origins", 1.0 if bucket.versioning else 0.4):
+        draw.needs(bucket.versioning, "cloud:PutBucketVersioning")
     state, draw.state = draw.state, replace(draw.state, buckets={bucket.name: replace(bucket, origin=None)})
     try:
         drawn = next(
             each for each in map(DRAWS[f"s3:{name}"].parameters, repeat(draw)) if each["Bucket"] == bucket.name
         )
     except Prerequisite as first:
-        raise Prerequisite(str(first).replace("s3:", "shared:")) from None
+        raise Prerequisite(str(first).replace("s3:", "shared:" if bucket.origin else "cloud:")) from None
     finally:
         draw.state = state
-    return {field: value for field, value in drawn.items() if not field.endswith(("VersionId", "Since"))}
+    return {field: value for field, value in drawn.items() if not field.endswith("Since")}
 
 
 def _through_cache(name: str, draw: Draw) -> Document:
@@ -112,13 +134,11 @@ def _through_cache(name: str, draw: Draw) -> Document:
 
 
 def _at_origin(name: str, draw: Draw) -> Document:
-    origin = _shared_bucket(draw).origin
-    assert origin is not None
-    drawn = _of_s3(draw, name, draw.state.cloud[origin.url])
+    drawn = _of_s3(draw, name, _origins_bucket(draw))
     return {field: value for field, value in drawn.items() if not field.startswith(("ACL", "Grant"))}
 
 
 for _name, _weight in _WEIGHTS.items():
     draws(f"shared:{_name}", weight=_weight, feature="origins")(partial(_through_cache, _name))
-for _name, _weight in {"PutObject": 8, "DeleteObject": 2, "PutObjectTagging": 1}.items():
+for _name, _weight in _OTHER_WRITERS_WEIGHTS.items():
     draws(f"cloud:{_name}", weight=_weight, feature="origins")(partial(_at_origin, _name))

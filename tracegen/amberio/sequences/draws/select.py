@@ -4,6 +4,7 @@ from tracegen.amberio.model.rules.objects import customer_key
 from tracegen.amberio.model.rules.select import FORMATS, INVALID_QUERIES, PLAIN_LINES, QUERIES
 from tracegen.amberio.model.steps import Document
 from tracegen.amberio.sequences.draws.draw import Draw, draws
+from tracegen.amberio.sequences.draws.objects import offsets
 
 
 @draws("s3:SelectObjectContent", weight=12, feature="select")
@@ -12,6 +13,8 @@ def select(draw: Draw) -> Document:
     version = bucket.current(key)
     given = draw.existing((each for each in FORMATS if version and each.repeats(version.body)), *FORMATS)
     scanned = {"Start": draw.pick(0, 1, given.body.find(b"\n") + 1), "End": draw.pick(len(given.body), 66_000)}
+    if version and draw.maybe():
+        scanned["Start"], scanned["End"] = offsets(draw, version)
     return {
         "Bucket": bucket.name,
         "Key": key,

@@ -1,15 +1,16 @@
-"""The runs of `make reach` on real processes.
+"""Generated sequences pass on real processes with unusual configurations.
 
 They cover the code that the simulator replaces: sockets, files, certificates, commands, worker processes, the
 registries, and the cluster's own use of TLC. Each run gets an empty folder, and returns the problems that it has found.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
+import pytest
 from msgspec.structs import asdict, replace
 
 from impl.config.cluster import EtcdSettings, RedisSettings
@@ -51,7 +52,7 @@ def _with_workers(folder: Path) -> list[str]:
 
 def _with_backups(folder: Path) -> list[str]:
     with redis_server(folder) as registry:
-        options = _options(1, "select,disk_backups,restarts,key_rotation,every_action", registry)
+        options = _options(1, "select,disk_backups,restarts,key_rotation", registry)
         return _checked_run(SequenceSystem(NAME, folder, options), folder)
 
 
@@ -81,9 +82,7 @@ def _checked_run(system: SequenceSystem, folder: Path) -> list[str]:
     return [] if verdict.status == "accepted" else [verdict.status, *findings(verdict), *verdict.reasons]
 
 
-RUNS: Final[Mapping[str, Callable[[Path], list[str]]]] = {
-    "with-certificates": _with_certificates,
-    "with-workers": _with_workers,
-    "with-backups": _with_backups,
-    "verifying-itself": _verifying_itself,
-}
+@pytest.mark.deep
+@pytest.mark.parametrize("run_in", [_with_certificates, _with_workers, _with_backups, _verifying_itself])
+def test_a_sequence_has_no_finding(run_in: Callable[[Path], list[str]], tmp_path: Path) -> None:
+    assert run_in(tmp_path) == []

@@ -1,0 +1,188 @@
+"""The functions and statements of the server that differ from those of an earlier revision.
+
+Syntax trees are compared, so comments, docstrings and formatting are no change.
+"""
+
+import ast
+import os
+import subprocess
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from difflib import SequenceMatcher
+from pathlib import Path
+from typing import NamedTuple, Self
+
+import msgspec
+
+from tracegen.amberio.mutants.catalogue import SourceChange
+from tracegen.amberio.mutants.start import changed
+from tracegen.amberio.search.aiming.statements import SERVER, Statement, is_of_server, statements_of
+from tracegen.core.errors import HarnessError
+
+
+class ChangedFunction(NamedTuple):
+    """A function whose code has changed, or that uses a name whose definition outside functions has changed.
+
+    Attributes:
+        changed: The statements that are new, differ, use such a name, or are next to a place where some were removed.
+        neighbours: The statements of all functions in the same file.
+    """
+
+    file: str
+    name: str
+    statements: Sequence[Statement]
+    changed: Sequence[Statement]
+    neighbours: Sequence[Statement]
+
+
+@dataclass
+class Change:
+    """The difference between the server in a working tree and the server in the commit `base`.
+
+    Attributes:
+        unmeasured: The places of the changes that coverage cannot show, such as "impl/a.py:7" for a constant. A file
+            that is not Python, or from which a definition was removed, has no line.
+    """
+
+    base: str
+    functions: list[ChangedFunction] = field(default_factory=list)
+    unmeasured: list[str] = field(default_factory=list)
+
+    @classmethod
+    def since(cls, revision: str, root: Path, mutations: Sequence[SourceChange] = ()) -> Self:
+        """Return what has changed in the checkout `root` since it branched off a revision.
+
+        Uncommitted changes, files that Git does not track yet, and the `mutations` of mutants are all included.
+
+        Raises:
+            HarnessError: `root` is not a checkout, it lacks the revision, or a changed file has a syntax error.
+        """
+        if not (root / ".git").exists():
+            raise HarnessError(f"--since needs a Git checkout of Amberio, and {root} is none; leave the option out")
+        try:
+            change = cls(git(root, "merge-base", "--end-of-options", revision, "HEAD").decode().strip())
+        except HarnessError as error:
+            raise HarnessError(
+                f"--since is {revision!r}, but {error}; name a branch or commit whose history has been fetched"
+            ) from None
+        files = {each.file for each in mutations if each.file.startswith(f"{SERVER}/")}
+        files |= _listed(root, "diff", "--name-only", "--no-renames", change.base)
+        files |= _listed(root, "ls-files", "--others", "--exclude-standard")
+        old = _listed(root, "ls-tree", "-r", "--name-only", change.base)
+        before = {
+            file: git(root, "show", f"{change.base}:{file}").decode() if file in old else ""
+            for file in filter(is_of_server, files)
+        }
+        after = dict.fromkeys(before, "") | server_sources(root)
+        for file in before:
+            after[file] = changed(after[file], [msgspec.to_builtins(each) for each in mutations if each.file == file])
+        change.compare(before, after)
+        change.unmeasured += sorted(
+            file for file in files if not file.endswith((".py", ".md")) and "/tests/" not in file
+        )
+        return change
+
+    def compare(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
+        """Add the differences between the earlier sources of the changed files and the present sources of all files."""
+        differing, redefined = set[int](), dict[str, set[str]]()
+        for file in sorted(before):
+            old, new = _by_function(file, before[file]), _by_function(file, after[file])
+            for name in filter(None, new):
+                differing.update(each.id for each in _differing(old[name], new[name]))
+            redefined[file] = self._compare_definitions(file, old[""], new[""])
+        for file, source in sorted(after.items()):
+            visible = (own for of, own in redefined.items() if of == file or _imports(source, of))
+            names = {name for own in visible for name in own if name in source}
+            if file in before or names:
+                self.functions += _changed_functions(file, source, differing, names)
+
+    def not_executed(self, executed: Set[int]) -> list[str]:
+        """Return "file:line" for each changed statement whose id is not in `executed`."""
+        return [
+            f"{function.file}:{each.node.lineno}"
+            for function in self.functions
+            for each in function.changed
+            if each.id not in executed
+        ]
+
+    def _compare_definitions(self, file: str, old: Sequence[Statement], new: Sequence[Statement]) -> set[str]:
+        """Note the changed statements outside functions as unmeasured, and return the names that they define."""
+        old_ids, new_ids = {each.id for each in old}, {each.id for each in new}
+        added, removed = (
+            [each.node for each in own if each.id not in others] for own, others in ((new, old_ids), (old, new_ids))
+        )
+        places = [f"{file}:{node.lineno}" for node in added]
+        is_removed = len(removed) > len(added) or _defined(removed) - _defined(added)
+        self.unmeasured += [*places, file] if is_removed else places
+        return {name for name in _defined(added) if not name.startswith("__")}
+
+
+def server_sources(root: Path) -> dict[str, str]:
+    """Return the source of each of the server's modules, by its path in the checkout `root`."""
+    files = (path.relative_to(root).as_posix() for path in (root / SERVER).rglob("*.py"))
+    return {file: (root / file).read_text(encoding="utf-8") for file in sorted(files) if is_of_server(file)}
+
+
+def git(root: Path, *arguments: str) -> bytes:
+    """Run Git in a checkout, and return its output. Raises `HarnessError` if it fails."""
+    try:
+        return subprocess.run(["git", *arguments], cwd=root, capture_output=True, check=True).stdout
+    except subprocess.CalledProcessError as error:
+        raise HarnessError(f"git {arguments[0]} failed: {os.fsdecode(error.stderr).strip() or 'no result'}") from None
+    except OSError as error:
+        raise HarnessError(f"git cannot be run: {error.strerror}") from None
+
+
+def _listed(root: Path, command: str, *arguments: str) -> set[str]:
+    return set(os.fsdecode(git(root, command, "-z", *arguments, "--", SERVER)).split("\0")) - {""}
+
+
+def _by_function(file: str, source: str) -> defaultdict[str, list[Statement]]:
+    try:
+        tree = ast.parse(source)
+    except SyntaxError as error:
+        raise HarnessError(f"{file}:{error.lineno} has a syntax error: {error.msg}") from None
+    grouped = defaultdict[str, list[Statement]](list)
+    for each in statements_of(file, tree):
+        grouped[each.function].append(each)
+    return grouped
+
+
+def _differing(old: Sequence[Statement], new: Sequence[Statement]) -> Iterator[Statement]:
+    """Yield the statements of `new` that differ, and for removed ones the nearest statement of the same block."""
+    earlier, later = ([(each.depth, each.text) for each in own] for own in (old, new))
+    for kind, removed_at, _, start, end in SequenceMatcher(None, earlier, later, autojunk=False).get_opcodes():
+        if kind == "delete":
+            adjacent = reversed(new[max(start - 1, 0) : start + 1])
+            yield min(adjacent, key=lambda each: abs(each.depth - old[removed_at].depth))
+        elif kind != "equal":
+            yield from new[start:end]
+
+
+def _changed_functions(file: str, source: str, differing: Set[int], names: Set[str]) -> Iterator[ChangedFunction]:
+    functions = _by_function(file, source)
+    functions.pop("", None)
+    neighbours = [each for own in functions.values() for each in own]
+    for function, own in functions.items():
+        found = [each for each in own if each.id in differing or any(repr(name) in each.text for name in names)]
+        if found or function.rpartition(".")[2] in names:
+            yield ChangedFunction(file, function, own, found or own[:1], neighbours)
+
+
+def _imports(source: str, file: str) -> bool:
+    package, _, module = file.removesuffix(".py").removesuffix("/__init__").replace("/", ".").rpartition(".")
+    return f"{package}.{module} import" in source or (f"{package} import" in source and f"{module}." in source)
+
+
+def _defined(nodes: Iterable[ast.stmt]) -> set[str]:
+    """Return the names of the functions, classes and variables that statements define."""
+    names = set()
+    for node in nodes:
+        match node:
+            case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.ClassDef(name):
+                names.add(name)
+            case _:
+                stored = (each for each in ast.walk(node) if isinstance(each, ast.Name))
+                names.update(each.id for each in stored if isinstance(each.ctx, ast.Store))
+    return names

@@ -1,0 +1,87 @@
+"""The index of which runs have executed which statements of the server, and the cache that keeps it between searches.
+
+The cache only steers a search. No report relies on it, so a cache that is missing, stale or damaged costs only time.
+"""
+
+import zlib
+from collections import defaultdict
+from collections.abc import Container, Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple, Self
+from uuid import uuid4
+
+import msgspec
+
+from checker.tla.user_cache import user_cache
+from checker.untrusted import replace_file
+
+RUNS_MAX: Final = 20_000
+"""The number of recent runs that the cache keeps, and beyond which an index takes only runs with a new statement."""
+SUFFIX: Final = ".coverage"
+
+RunSet = int
+"""A set of an index's runs, in which the bit `n` stands for the run `n`."""
+
+
+class IndexedRun(NamedTuple):
+    """A finished run. `traits` are the names that a `Profile` can ask for, such as features and kinds of fault."""
+
+    target: str
+    traits: tuple[str, ...]
+    cpu_s: float
+
+
+class CoverageIndex:
+    """The runs that have executed each statement, that have each trait, and that belong to each target."""
+
+    def __init__(self) -> None:
+        self.runs: list[IndexedRun] = []
+        self.executing: dict[int, RunSet] = {}
+        self.with_trait = defaultdict[str, RunSet](int)
+        self.of_target = defaultdict[str, RunSet](int)
+
+    def add(self, run: IndexedRun, executed: Iterable[int]) -> None:
+        """Add a run with the ids of the statements that it has executed."""
+        bit = 1 << len(self.runs)
+        self.runs.append(run)
+        self.of_target[run.target] |= bit
+        for trait in run.traits:
+            self.with_trait[trait] |= bit
+        for statement in executed:
+            self.executing[statement] = self.executing.get(statement, 0) | bit
+
+    def members(self, runs: RunSet) -> list[IndexedRun]:
+        return [run for run, bit in zip(self.runs, reversed(f"{runs:b}"), strict=False) if bit == "1"]
+
+    def save(self) -> None:
+        """Add the runs to the user's cache as a file of their own, and delete the files beyond `RUNS_MAX` runs."""
+        size_bytes, kept = len(self.runs) // 8 + 1, 0
+        rows = {statement: runs.to_bytes(size_bytes) for statement, runs in self.executing.items()}
+        with suppress(OSError, ValueError):
+            _folder().mkdir(parents=True, exist_ok=True)
+            file = _folder() / f"{len(self.runs)}-{uuid4().hex}{SUFFIX}"
+            replace_file(file, zlib.compress(msgspec.msgpack.encode((self.runs, rows))))
+            for each in sorted(_folder().glob(f"*{SUFFIX}"), key=lambda each: -each.stat().st_mtime):
+                if kept >= RUNS_MAX:
+                    each.unlink()
+                kept += int(each.name.partition("-")[0])
+
+    @classmethod
+    def cached(cls, statements: Container[int]) -> Self:
+        """Return an index of all readable runs in the user's cache, which knows only the statements with these ids."""
+        index = cls()
+        for file in sorted(_folder().glob(f"*{SUFFIX}")):
+            with suppress(OSError, zlib.error, msgspec.DecodeError):
+                packed = zlib.decompress(file.read_bytes())
+                runs, rows = msgspec.msgpack.decode(packed, type=tuple[list[IndexedRun], dict[int, bytes]])
+                for statement in filter(statements.__contains__, rows):
+                    shifted = int.from_bytes(rows[statement]) << len(index.runs)
+                    index.executing[statement] = index.executing.get(statement, 0) | shifted
+                for run in runs:
+                    index.add(run, ())
+        return index
+
+
+def _folder() -> Path:
+    return user_cache() / "search"
