@@ -23,7 +23,8 @@ from checker.progress import Progress
 from tracegen.amberio.cluster.reached import Reached
 from tracegen.amberio.mutants.catalogue import SOURCES
 from tracegen.amberio.search.aiming.change import server_sources
-from tracegen.amberio.search.aiming.statements import MEASURING, statements_of
+from tracegen.amberio.search.aiming.probes import MEASURING
+from tracegen.amberio.search.aiming.statements import statements_of
 from tracegen.amberio.search.coverage import features, ranked
 from tracegen.amberio.search.exploration import MeasuredRun, run_measured
 from tracegen.amberio.search.mutants import written_scenarios
@@ -239,7 +240,7 @@ def _measure_all(cases: Sequence[Case], jobs: int, reuse: bool) -> dict[str, Mea
 
 def _measurement(case: Case, run: MeasuredRun) -> Measurement:
     result, places = run.result, _places()
-    covers = features(result.reached, result.effective) | {places[each] for each in run.executed}
+    covers = features(result.reached, result.effective) | {places[each] for each in run.covered & places.keys()}
     return Measurement(max(result.cpu_s, 0.01), met_by(case, result), covers, result.headline)
 
 

@@ -41,7 +41,7 @@ def main(minutes: float = 60, jobs: int = 2, seed: int = 1) -> None:
     runs = search.strategy
     assert isinstance(runs, Exploration)
     print(*operation_lines(runs.exercised, runs.errors), sep="\n")
-    print(*_statement_lines(runs.coverage.executing.keys(), Path(report.directory, "not-executed.txt")), sep="\n")
+    print(*_statement_lines(runs.coverage.covering.keys(), Path(report.directory, "not-executed.txt")), sep="\n")
     print(f"\n{report.as_text()}")
     raise typer.Exit(report.verdict().exit_code)
 

@@ -24,9 +24,9 @@ from tracegen.amberio.search.aiming.aim import Aim, relevant_statements
 from tracegen.amberio.search.aiming.base import OnBase, export, replay_on_base
 from tracegen.amberio.search.aiming.change import Change
 from tracegen.amberio.search.aiming.index import RUNS_MAX, CoverageIndex, IndexedRun
-from tracegen.amberio.search.aiming.statements import MEASURING, take_executed
+from tracegen.amberio.search.aiming.probes import MEASURING, take_covered
 from tracegen.amberio.search.crossing import CrossedScenarios, DrawnRotations
-from tracegen.amberio.search.profiles import traits_of, undirected
+from tracegen.amberio.search.profiles import Profile, traits_of, undirected
 from tracegen.amberio.search.regression import failure_of, shrunk_source, write_test
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.targets.case import Case, RunResult
@@ -55,10 +55,10 @@ def strategy_for(system: System, space: SearchSpace) -> Strategy:
 
 
 class MeasuredRun(NamedTuple):
-    """The result of a run, the ids of the statements that it has executed, and what a failure did on the base."""
+    """The result of a run, the points that it has covered, and what a failure did on the base."""
 
     result: RunResult
-    executed: frozenset[int] = frozenset()
+    covered: frozenset[int] = frozenset()
     on_base: OnBase | None = None
 
 
@@ -68,7 +68,7 @@ class Exploration(Strategy):
     The constructor raises `HarnessError` if a target or the revision does not exist, or if an option does not apply.
 
     Attributes:
-        coverage: The statements that this search's own runs have executed.
+        coverage: The points that this search's own runs have covered.
         exercised, errors: The unions of those fields of all `RunResult`s.
     """
 
@@ -87,7 +87,8 @@ class Exploration(Strategy):
         self._totals = {name: defaultdict[str, float](int) for name in targets}
         self._runnable = set(targets)
         self._undirected = undirected(space.seed, targets)
-        self._running: dict[str, tuple[int, Case]] = {}
+        self._running: dict[str, tuple[Profile, int, Case]] = {}
+        self._begun: set[str] = set()
         self._failed: dict[str, tuple[Case, RunResult]] = {}
         self._shrunk: set[str] = set()
         self._caused: set[Identity] = set()
@@ -101,16 +102,16 @@ class Exploration(Strategy):
                 self._aim = Aim(functions, index, targets, self._undirected)
 
     def drawn_jobs(self) -> Iterator[Job[MeasuredRun]]:
-        for seed in takewhile(lambda _: self._runnable, count(self._space.seed)):
-            profile = self._aim.profile(seed) if self._aim else next(self._undirected)
-            if profile.target in self._runnable:
-                case = profile.case(seed)
-                self._running[case.name] = seed, case
+        for new_seed in takewhile(lambda _: self._runnable, count(self._space.seed)):
+            profile, seed = self._aim.choose(new_seed) if self._aim else (next(self._undirected), new_seed)
+            if profile.target in self._runnable and (case := profile.case(seed)).name not in self._begun:
+                self._begun.add(case.name)
+                self._running[case.name] = profile, seed, case
                 base = _Base(self._space.since, Path(self._base.name), frozenset(self._caused))
                 yield Job(case.name, partial(_run, case, base if self._change else None))
 
     def outcome(self, name: str, run: MeasuredRun | HarnessError) -> Outcome:
-        seed, case = self._running.pop(name)
+        profile, seed, case = self._running.pop(name)
         if isinstance(run, ChildDied):
             finding = f"the run crashed its process, or did not end within {CALL_S_MAX} s: {run}"
             run = MeasuredRun(replace(RunResult.of([finding]), case=name, seed=case.seed, cpu_s=CRASHED_RUN_S))
@@ -118,7 +119,7 @@ class Exploration(Strategy):
         elif isinstance(run, HarnessError):
             self._runnable.discard(case.target)
             return Outcome(name, Verdict(checks=[run_check((), [f"{case.target} could not be run: {run}"])]))
-        self._count(seed, case, run)
+        self._count(IndexedRun(profile, seed, traits_of(case), run.result.cpu_s), run)
         result, verdict, on_base = run.result, run.result.verdict, run.on_base
         if result.found:
             self._failed[name] = case, result
@@ -150,24 +151,23 @@ class Exploration(Strategy):
                 base=change.base,
                 functions=[f"{each.file}: {each.name}" for each in change.functions],
                 lines=len(change.not_executed(set())),
-                not_executed=change.not_executed(self.coverage.executing.keys()),
+                not_executed=change.not_executed(self.coverage.covering.keys()),
                 not_measured=change.unmeasured,
             )
         return summary
 
-    def _count(self, seed: int, case: Case, run: MeasuredRun) -> None:
-        result, totals = run.result, self._totals[case.target]
+    def _count(self, indexed: IndexedRun, run: MeasuredRun) -> None:
+        result, totals = run.result, self._totals[indexed.profile.target]
         totals["runs"] += 1
         totals["failures"] += bool(result.found)
         totals["CPU-seconds"] += result.cpu_s
         totals[WITHOUT_TLC] += result.counts.get(WITHOUT_TLC, 0)
         self.exercised |= result.exercised
         self.errors |= result.errors
-        indexed = IndexedRun(case.target, traits_of(case), result.cpu_s)
-        if len(self.coverage.runs) < RUNS_MAX or not self.coverage.executing.keys() >= run.executed:
-            self.coverage.add(indexed, run.executed)
+        if len(self.coverage.runs) < RUNS_MAX or not self.coverage.covering.keys() >= run.covered:
+            self.coverage.add(indexed, run.covered)
         if self._aim:
-            self._aim.learn(seed, indexed, run.executed)
+            self._aim.learn(indexed, run.covered)
 
 
 class _Base(NamedTuple):
@@ -188,18 +188,18 @@ def _as_known(verdict: Verdict, reason: str) -> Verdict:
 
 def run_measured(case: Case, runs: Path) -> MeasuredRun:
     """Run a case in a worker process that has begun with `MEASURING`. A failed run is kept below `runs`."""
-    return MeasuredRun(_with_alarm(run_case, case, runs, mutants_here()), take_executed())
+    return MeasuredRun(_with_alarm(run_case, case, runs, mutants_here()), take_covered())
 
 
 def _run(case: Case, base: _Base | None, runs: Path) -> MeasuredRun:
-    result, executed, _ = run_measured(case, runs)
+    result, covered, _ = run_measured(case, runs)
     if not base or base.caused.issuperset(result.verdict.findings):
-        return MeasuredRun(result, executed)
+        return MeasuredRun(result, covered)
     began_s = own_cpu_s()
     (directory := runs / case.name).mkdir(exist_ok=True)
     test = write_test(case, result, directory)
     on_base = replay_on_base(test, _with_alarm(failure_of, test.read_text(encoding="utf-8")), base.tree, base.name)
-    return MeasuredRun(replace(result, cpu_s=result.cpu_s + own_cpu_s() - began_s), executed | take_executed(), on_base)
+    return MeasuredRun(replace(result, cpu_s=result.cpu_s + own_cpu_s() - began_s), covered | take_covered(), on_base)
 
 
 def _shrink(case: Case, result: RunResult, tests: Path, runs: Path) -> str:

@@ -35,7 +35,7 @@ class Profile(NamedTuple):
     """
 
     target: str
-    traits: Sequence[str] = ()
+    traits: tuple[str, ...] = ()
 
     def case(self, seed: int) -> Case:
         """Return a run of this profile. Traits that do not exist, or conflict with earlier ones, are ignored."""
@@ -65,7 +65,7 @@ def undirected(first_seed: int, targets: Sequence[str]) -> Iterator[Profile]:
     while True:
         (target,) = rng.choices(targets, weights)
         left = scripts[target] = scripts.get(target) or rng.sample(scripts_of(target), len(scripts_of(target)))
-        yield Profile(target, [left.pop()] if left else ())
+        yield Profile(target, (left.pop(),) if left else ())
 
 
 def traits_of(case: Case) -> tuple[str, ...]:

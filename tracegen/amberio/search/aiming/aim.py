@@ -1,39 +1,45 @@
-"""The choice of profiles that execute a change. This module does no I/O.
+"""The choice of runs that test a change. This module does no I/O.
 
-The changed functions get equal shares of the CPU time. For each run, the aim draws a statement of such a function,
-and then an earlier run that has executed that statement. The new profile keeps only the few traits of the earlier run
-that go together with the statement, so that the seed draws other partners for them. The aim learns from its own runs
-too, and so finds its way to a statement that no run has executed before.
+The changed functions get equal shares of the CPU time. For each run, the aim draws a point of coverage (`probes.py`) at
+or near a function's change, preferring the points that this search has covered least. It then draws an earlier run that
+has both covered that point and arrived at the change, and either repeats or varies that run. A variation keeps only the
+few traits that go together with the point, so that its seed draws other partners for them. The aim learns from its own
+runs too, and so works without earlier searches.
 """
 
 import random
 import re
 from collections.abc import Iterator, Sequence, Set
+from functools import reduce
 from math import sqrt
+from operator import or_
 from typing import Final
 
 from tracegen.amberio.search.aiming.change import ChangedFunction
-from tracegen.amberio.search.aiming.index import CoverageIndex, IndexedRun, RunSet
-from tracegen.amberio.search.aiming.statements import Statement
-from tracegen.amberio.search.profiles import FREQUENCIES, NARROW_TARGETS, Profile
+from tracegen.amberio.search.aiming.index import CoverageIndex, IndexedRun, RunSet, members
+from tracegen.amberio.search.aiming.statements import names_in, statement_of
+from tracegen.amberio.search.profiles import NARROW_TARGETS, Profile
 from tracegen.amberio.sequences.draws.draw import DRAWS
 from tracegen.amberio.sequences.features import FEATURES
 
-CHANGED_SHARE: Final = 0.6
-"""The probability of aiming at a changed statement, rather than at any statement of its function."""
+NEARNESS: Final = (5, 2, 2, 1)
+"""How often the point is in the change, in its function, in a related statement, and in its file."""
+REPEATED_SHARE: Final = 0.7
+"""The probability of repeating a run of an earlier search, if a suitable one is left, rather than varying a run."""
 MENTIONED_SHARE: Final = 0.6
 """The probability that a narrow sequence also gets a feature or an operation that the function's code mentions."""
-UNDIRECTED_SHARE: Final = 0.1
-"""The share of the runs that ignore the index, which may be stale, or may know only one of the ways to a statement."""
+UNDIRECTED_SHARE: Final = 0.15
+"""The share of the new runs that ignore the index, which may be stale, or may know only one of the ways to a change."""
 UNKNOWN_SHARE: Final = 0.5
-"""The same share for a function that no run has executed. The other runs aim at the rest of its file."""
-CORRELATION_MIN: Final = 0.1
-TRAITS_MAX: Final = 4
+"""The same share for a function that no run has executed. The other runs aim at its callers and its file."""
+SIGNIFICANCE_MIN: Final = 1.5
+"""The number of standard deviations by which a trait must go together with a point to be kept."""
+TRAITS_KEPT: Final = (2, 3, 4, 6)
 STEM_LETTERS: Final = 6
 
 
 class Aim:
-    """The chooser of the profiles of a search that aims at changed functions, of which there must be at least one.
+    """The chooser of the runs of a search that aims at changed functions, of which there must be at least one.
 
     Args:
         index: The coverage of earlier searches, which may be empty. `learn` adds to it.
@@ -51,60 +57,81 @@ class Aim:
         self._functions, self._index, self._targets, self._undirected = functions, index, targets, undirected
         self._relevant = relevant_statements(functions)
         self._cpu_s = [0.0] * len(functions)
-        self._aimed_at: dict[int, int] = {}
+        self._aimed_at: dict[tuple[Profile, int], int] = {}
+        self._tried: RunSet = 0
 
-    def profile(self, seed: int) -> Profile:
-        """Return the profile for the run with this seed."""
+    def choose(self, seed: int) -> tuple[Profile, int]:
+        """Return the profile and the seed of the next run. A new run gets `seed`, and a repeated run keeps its own."""
         rng = random.Random(f"{seed}/aim")
-        at = self._aimed_at[seed] = min(range(len(self._cpu_s)), key=lambda at: (self._cpu_s[at], rng.random()))
-        function = self._functions[at]
-        runs = self._executing_one_of(rng, function.changed) if rng.random() < CHANGED_SHARE else 0
-        runs = runs or self._executing_one_of(rng, function.statements)
-        is_undirected = rng.random() < (UNDIRECTED_SHARE if runs else UNKNOWN_SHARE)
-        runs = runs or self._executing_one_of(rng, function.neighbours)
-        target, traits = self._like_one_of(rng, runs) if runs and not is_undirected else next(self._undirected)
-        if target in NARROW_TARGETS and (names := mentioned(function)) and rng.random() < MENTIONED_SHARE:
-            traits = [*traits, rng.choice(names)]
-        return Profile(target, traits)
+        at = min(range(len(self._cpu_s)), key=lambda at: (self._cpu_s[at], rng.random()))
+        self._aimed_at[chosen := self._run_for(self._functions[at], rng, seed)] = at
+        return chosen
 
-    def learn(self, seed: int, run: IndexedRun, executed: Set[int]) -> None:
-        """Take note of the run that was made of a seed's profile, and of the statements that it has executed."""
-        self._cpu_s[self._aimed_at.pop(seed)] += run.cpu_s
-        self._index.add(run, self._relevant & executed)
+    def learn(self, run: IndexedRun, covered: Set[int]) -> None:
+        """Take note of a chosen run that has ended, and of the points that it has covered."""
+        self._cpu_s[self._aimed_at[run.profile, run.seed]] += run.cpu_s
+        self._tried |= 1 << len(self._index.runs)
+        self._index.add(run, (point for point in covered if statement_of(point) in self._relevant))
 
-    def _executing_one_of(self, rng: random.Random, statements: Sequence[Statement]) -> RunSet:
-        """Draw a statement, preferring those that few runs execute, and return the runs that have executed it."""
+    def _run_for(self, function: ChangedFunction, rng: random.Random, seed: int) -> tuple[Profile, int]:
         allowed = sum(self._index.of_target[target] for target in set(self._targets))
-        choices = sorted({self._index.executing.get(each.id, 0) & allowed for each in statements} - {0})
-        return rng.choices(choices, [1 / sqrt(each.bit_count()) for each in choices])[0] if choices else 0
+        change, whole, *_ = rings = _rings(function)
+        arrived = reduce(or_, self._covering(change, allowed) or self._covering(whole, allowed), 0)
+        runs = self._covering_a_point(rng, [self._covering(ring, arrived or allowed) for ring in rings])
+        if arrived and (left := runs & ~self._tried) and rng.random() < REPEATED_SHARE:
+            self._tried |= 1 << (number := self._one_of(rng, left))
+            return self._index.runs[number][:2]
+        is_aimed = runs and rng.random() >= (UNDIRECTED_SHARE if arrived else UNKNOWN_SHARE)
+        target, traits = self._like_one_of(rng, runs) if is_aimed else next(self._undirected)
+        if target in NARROW_TARGETS and (names := mentioned(function)) and rng.random() < MENTIONED_SHARE:
+            traits += (rng.choice(names),)
+        return Profile(target, traits), seed
+
+    def _covering(self, statements: Set[int], among: RunSet) -> list[RunSet]:
+        """Return the different sets of runs that have covered a point of the statements with these ids."""
+        found = {runs & among for point, runs in self._index.covering.items() if statement_of(point) in statements}
+        return sorted(found - {0})
+
+    def _covering_a_point(self, rng: random.Random, rings: Sequence[Sequence[RunSet]]) -> RunSet:
+        """Draw a ring, and from it the runs of a point that this search has seldom covered."""
+        if not any(rings):
+            return 0
+        (ring,) = rng.choices(rings, [weight * bool(ring) for weight, ring in zip(NEARNESS, rings, strict=True)])
+        return rng.choices(ring, [(1 + (runs & self._tried).bit_count()) ** -1.5 for runs in ring])[0]
+
+    def _one_of(self, rng: random.Random, runs: RunSet) -> int:
+        """Draw the number of a run, preferring cheap runs."""
+        numbers = members(runs)
+        return rng.choices(numbers, [1 / (1 + self._index.runs[number].cpu_s) for number in numbers])[0]
 
     def _like_one_of(self, rng: random.Random, runs: RunSet) -> Profile:
-        """Draw a run about as often as an undirected search would, and return a profile with its relevant traits."""
-        index = self._index
-        shares = {
-            name: (runs & own).bit_count() / own.bit_count() for name in self._targets if (own := index.of_target[name])
-        }
-        (target,) = rng.choices(list(shares), [FREQUENCIES.get(name, 1) * share for name, share in shares.items()])
-        peers = index.of_target[target]
-        traits = rng.choice(index.members(runs & peers)).traits
+        """Draw one of the runs, and return a profile with those of its traits that distinguish the runs from others."""
+        (target, _), _, traits, _ = self._index.runs[self._one_of(rng, runs)]
         if len(traits) == 1:  # a script
             return Profile(target, traits)
-        scores = {name: _correlation(runs & peers, index.with_trait[name] & peers, peers) for name in traits}
-        best = sorted(scores, key=lambda name: -scores[name] * rng.uniform(0.5, 1))[: rng.randint(2, TRAITS_MAX)]
-        return Profile(target, [name for name in best if scores[name] >= CORRELATION_MIN])
+        peers = self._index.of_target[target]
+        scores = {name: _significance(runs & peers, self._index.with_trait[name] & peers, peers) for name in traits}
+        best = sorted(scores, key=lambda name: -scores[name] * rng.uniform(0.5, 1))[: rng.choice(TRAITS_KEPT)]
+        return Profile(target, tuple(name for name in best if scores[name] >= SIGNIFICANCE_MIN))
 
 
 def relevant_statements(functions: Sequence[ChangedFunction]) -> set[int]:
     """Return the ids of all statements at which a search for these functions may aim."""
-    return {each.id for function in functions for each in function.neighbours}
+    return {each for function in functions for ring in _rings(function) for each in ring}
 
 
 def mentioned(function: ChangedFunction) -> list[str]:
     """Return the features with a word that occurs in a function, and the operations that are named like it."""
     place = _stems(f"{function.file} {function.name}")
-    code = place | _stems(" ".join(re.findall(r"'(\w+)'", " ".join(each.text for each in function.statements))))
+    code = place | _stems(" ".join(names_in([*function.statements, *function.replaced])))
     features = [name for name, each in FEATURES.items() if each.touches and _stems(name.split("_")[-1]) <= code]
     return features + [name for name in DRAWS if _stems(name.partition(":")[2]) <= place]
+
+
+def _rings(function: ChangedFunction) -> list[set[int]]:
+    """Return the ids of the statements at each of the distances from a change that `NEARNESS` lists."""
+    rings = ([*function.changed, *function.replaced], function.statements, function.related, function.neighbours)
+    return [{each.id for each in ring} for ring in rings]
 
 
 def _stems(text: str) -> set[str]:
@@ -112,7 +139,7 @@ def _stems(text: str) -> set[str]:
     return {re.sub("(ies|y|s)$", "", word.lower())[:STEM_LETTERS] for word in words}
 
 
-def _correlation(one: RunSet, other: RunSet, everything: RunSet) -> float:
-    """Return the phi coefficient, from -1 to 1, of being in two sets of runs. It is 0 if either is empty or full."""
+def _significance(one: RunSet, other: RunSet, everything: RunSet) -> float:
+    """Return the z-score of the correlation between being in two sets of runs. It is 0 if either is empty or full."""
     ones, others, both, total = (each.bit_count() for each in (one, other, one & other, everything))
-    return (total * both - ones * others) / (sqrt(ones * others * (total - ones) * (total - others)) or 1)
+    return (total * both - ones * others) / (sqrt(ones * others * (total - ones) * (total - others) / total) or 1)

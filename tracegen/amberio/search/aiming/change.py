@@ -11,14 +11,17 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import Final, NamedTuple, Self
 
 import msgspec
 
 from tracegen.amberio.mutants.catalogue import SourceChange
 from tracegen.amberio.mutants.start import changed
-from tracegen.amberio.search.aiming.statements import SERVER, Statement, is_of_server, statements_of
+from tracegen.amberio.search.aiming.statements import SERVER, Statement, is_of_server, names_in, statements_of
 from tracegen.core.errors import HarnessError
+
+RELATED_FILES_MAX: Final = 20
+"""A name that occurs in more files than this is too common to relate two statements."""
 
 
 class ChangedFunction(NamedTuple):
@@ -26,14 +29,19 @@ class ChangedFunction(NamedTuple):
 
     Attributes:
         changed: The statements that are new, differ, use such a name, or are next to a place where some were removed.
+        replaced: The statements of the base revision that are gone, differ, or are next to new ones. Earlier searches
+            know only these.
         neighbours: The statements of all functions in the same file.
+        related: The statements of any function that use this one's name, or a name that was added or removed here.
     """
 
     file: str
     name: str
     statements: Sequence[Statement]
     changed: Sequence[Statement]
+    replaced: Sequence[Statement]
     neighbours: Sequence[Statement]
+    related: Sequence[Statement]
 
 
 @dataclass
@@ -85,17 +93,13 @@ class Change:
 
     def compare(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
         """Add the differences between the earlier sources of the changed files and the present sources of all files."""
-        differing, redefined = set[int](), dict[str, set[str]]()
-        for file in sorted(before):
-            old, new = _by_function(file, before[file]), _by_function(file, after[file])
-            for name in filter(None, new):
-                differing.update(each.id for each in _differing(old[name], new[name]))
-            redefined[file] = self._compare_definitions(file, old[""], new[""])
+        old, new = _Revision({**after, **before}), _Revision(after)
+        redefined = {file: self._compare_definitions(file, old[file][""], new[file][""]) for file in sorted(before)}
         for file, source in sorted(after.items()):
             visible = (own for of, own in redefined.items() if of == file or _imports(source, of))
             names = {name for own in visible for name in own if name in source}
             if file in before or names:
-                self.functions += _changed_functions(file, source, differing, names)
+                self.functions += _changed_functions(file, old, new, names)
 
     def not_executed(self, executed: Set[int]) -> list[str]:
         """Return "file:line" for each changed statement whose id is not in `executed`."""
@@ -138,36 +142,52 @@ def _listed(root: Path, command: str, *arguments: str) -> set[str]:
     return set(os.fsdecode(git(root, command, "-z", *arguments, "--", SERVER)).split("\0")) - {""}
 
 
-def _by_function(file: str, source: str) -> defaultdict[str, list[Statement]]:
-    try:
-        tree = ast.parse(source)
-    except SyntaxError as error:
-        raise HarnessError(f"{file}:{error.lineno} has a syntax error: {error.msg}") from None
-    grouped = defaultdict[str, list[Statement]](list)
-    for each in statements_of(file, tree):
-        grouped[each.function].append(each)
-    return grouped
+class _Revision(dict[str, defaultdict[str, list[Statement]]]):
+    """The statements of the server by file and by function. A file is parsed when it is first needed."""
+
+    def __init__(self, sources: Mapping[str, str]) -> None:
+        self._sources = sources
+
+    def __missing__(self, file: str) -> defaultdict[str, list[Statement]]:
+        try:
+            tree = ast.parse(self._sources[file])
+        except SyntaxError as error:
+            raise HarnessError(f"{file}:{error.lineno} has a syntax error: {error.msg}") from None
+        self[file] = defaultdict(list)
+        for each in statements_of(file, tree):
+            self[file][each.function].append(each)
+        return self[file]
+
+    def in_functions(self, file: str) -> list[Statement]:
+        return [each for function, own in self[file].items() if function for each in own]
+
+    def using(self, name: str) -> list[Statement]:
+        files = [file for file, source in self._sources.items() if name in source]
+        if len(files) > RELATED_FILES_MAX:
+            return []
+        return [each for file in files for each in self.in_functions(file) if repr(name) in each.text]
 
 
 def _differing(old: Sequence[Statement], new: Sequence[Statement]) -> Iterator[Statement]:
     """Yield the statements of `new` that differ, and for removed ones the nearest statement of the same block."""
     earlier, later = ([(each.depth, each.text) for each in own] for own in (old, new))
     for kind, removed_at, _, start, end in SequenceMatcher(None, earlier, later, autojunk=False).get_opcodes():
-        if kind == "delete":
+        if kind == "delete" and new:
             adjacent = reversed(new[max(start - 1, 0) : start + 1])
             yield min(adjacent, key=lambda each: abs(each.depth - old[removed_at].depth))
         elif kind != "equal":
             yield from new[start:end]
 
 
-def _changed_functions(file: str, source: str, differing: Set[int], names: Set[str]) -> Iterator[ChangedFunction]:
-    functions = _by_function(file, source)
-    functions.pop("", None)
-    neighbours = [each for own in functions.values() for each in own]
-    for function, own in functions.items():
-        found = [each for each in own if each.id in differing or any(repr(name) in each.text for name in names)]
-        if found or function.rpartition(".")[2] in names:
-            yield ChangedFunction(file, function, own, found or own[:1], neighbours)
+def _changed_functions(file: str, old: _Revision, new: _Revision, redefined: Set[str]) -> Iterator[ChangedFunction]:
+    for function in filter(None, new[file]):
+        earlier, own, name = old[file][function], new[file][function], function.rpartition(".")[2]
+        differing, replaced = list(_differing(earlier, own)), list(_differing(own, earlier))
+        found = [each for each in own if each in differing or not redefined.isdisjoint(names_in([each]))]
+        if found or name in redefined:
+            edited = names_in(differing) ^ names_in(replaced)
+            related = [each for used in sorted({name, *edited}) for each in new.using(used)]
+            yield ChangedFunction(file, function, own, found or own[:1], replaced, new.in_functions(file), related)
 
 
 def _imports(source: str, file: str) -> bool:

@@ -1,4 +1,4 @@
-"""The index of which runs have executed which statements of the server, and the cache that keeps it between searches.
+"""The index of which runs have covered which points of the server, and the cache that keeps it between searches.
 
 The cache only steers a search. No report relies on it, so a cache that is missing, stale or damaged costs only time.
 """
@@ -15,9 +15,11 @@ import msgspec
 
 from checker.tla.user_cache import user_cache
 from checker.untrusted import replace_file
+from tracegen.amberio.search.aiming.statements import statement_of
+from tracegen.amberio.search.profiles import Profile
 
-RUNS_MAX: Final = 20_000
-"""The number of recent runs that the cache keeps, and beyond which an index takes only runs with a new statement."""
+RUNS_MAX: Final = 10_000
+"""The number of recent runs that the cache keeps, and beyond which an index takes only runs with a new point."""
 SUFFIX: Final = ".coverage"
 
 RunSet = int
@@ -25,43 +27,41 @@ RunSet = int
 
 
 class IndexedRun(NamedTuple):
-    """A finished run. `traits` are the names that a `Profile` can ask for, such as features and kinds of fault."""
+    """A finished run, which `profile.case(seed)` repeats. `traits` include those that the seed has drawn."""
 
-    target: str
+    profile: Profile
+    seed: int
     traits: tuple[str, ...]
     cpu_s: float
 
 
 class CoverageIndex:
-    """The runs that have executed each statement, that have each trait, and that belong to each target."""
+    """The runs that have covered each point, that have each trait, and that belong to each target."""
 
     def __init__(self) -> None:
         self.runs: list[IndexedRun] = []
-        self.executing: dict[int, RunSet] = {}
+        self.covering: dict[int, RunSet] = {}
         self.with_trait = defaultdict[str, RunSet](int)
         self.of_target = defaultdict[str, RunSet](int)
 
-    def add(self, run: IndexedRun, executed: Iterable[int]) -> None:
-        """Add a run with the ids of the statements that it has executed."""
+    def add(self, run: IndexedRun, covered: Iterable[int]) -> None:
+        """Add a run with the points that it has covered."""
         bit = 1 << len(self.runs)
         self.runs.append(run)
-        self.of_target[run.target] |= bit
+        self.of_target[run.profile.target] |= bit
         for trait in run.traits:
             self.with_trait[trait] |= bit
-        for statement in executed:
-            self.executing[statement] = self.executing.get(statement, 0) | bit
-
-    def members(self, runs: RunSet) -> list[IndexedRun]:
-        return [run for run, bit in zip(self.runs, reversed(f"{runs:b}"), strict=False) if bit == "1"]
+        for point in covered:
+            self.covering[point] = self.covering.get(point, 0) | bit
 
     def save(self) -> None:
         """Add the runs to the user's cache as a file of their own, and delete the files beyond `RUNS_MAX` runs."""
         size_bytes, kept = len(self.runs) // 8 + 1, 0
-        rows = {statement: runs.to_bytes(size_bytes) for statement, runs in self.executing.items()}
+        rows = {point: runs.to_bytes(size_bytes) for point, runs in self.covering.items()}
         with suppress(OSError, ValueError):
             _folder().mkdir(parents=True, exist_ok=True)
             file = _folder() / f"{len(self.runs)}-{uuid4().hex}{SUFFIX}"
-            replace_file(file, zlib.compress(msgspec.msgpack.encode((self.runs, rows))))
+            replace_file(file, zlib.compress(msgspec.msgpack.encode((self.runs, rows)), level=1))
             for each in sorted(_folder().glob(f"*{SUFFIX}"), key=lambda each: -each.stat().st_mtime):
                 if kept >= RUNS_MAX:
                     each.unlink()
@@ -75,12 +75,17 @@ class CoverageIndex:
             with suppress(OSError, zlib.error, msgspec.DecodeError):
                 packed = zlib.decompress(file.read_bytes())
                 runs, rows = msgspec.msgpack.decode(packed, type=tuple[list[IndexedRun], dict[int, bytes]])
-                for statement in filter(statements.__contains__, rows):
-                    shifted = int.from_bytes(rows[statement]) << len(index.runs)
-                    index.executing[statement] = index.executing.get(statement, 0) | shifted
+                for point in (each for each in rows if statement_of(each) in statements):
+                    shifted = int.from_bytes(rows[point]) << len(index.runs)
+                    index.covering[point] = index.covering.get(point, 0) | shifted
                 for run in runs:
                     index.add(run, ())
         return index
+
+
+def members(runs: RunSet) -> list[int]:
+    """Return the numbers of the runs in a set."""
+    return [number for number, bit in enumerate(reversed(f"{runs:b}")) if bit == "1"]
 
 
 def _folder() -> Path:

@@ -1,14 +1,18 @@
 """A search finds the changed statements, prefers the runs that execute them, and knows whether they cause a failure."""
 
-from itertools import repeat
+from functools import cache
+from itertools import cycle, repeat
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from tracegen.amberio.search.aiming.aim import Aim
 from tracegen.amberio.search.aiming.base import replay_on_base
 from tracegen.amberio.search.aiming.change import Change
-from tracegen.amberio.search.aiming.index import CoverageIndex, IndexedRun
+from tracegen.amberio.search.aiming.index import CoverageIndex, IndexedRun, members
+from tracegen.amberio.search.aiming.probes import Probes, take_covered, with_probes
+from tracegen.amberio.search.aiming.statements import POINTS_MAX
 from tracegen.amberio.search.profiles import Profile
 
 SOURCE = """\
@@ -48,24 +52,90 @@ def test_a_changed_constant_is_reported_as_not_measured() -> None:
     assert change_of("= 3", "= 4").unmeasured == ["impl/a.py:1"]
 
 
-def test_the_aim_keeps_the_trait_that_leads_to_the_change_and_adds_a_mentioned_feature() -> None:
+@cache
+def imported_with_probes(source: str) -> dict[str, Any]:
+    tree, points = with_probes("impl/a.py", source)
+    Probes(points).install(module := dict[str, Any](note=id, refuse=list))
+    exec(compile(tree, "a.py", "exec"), module)
+    return module
+
+
+def covered_by(source: str, *sizes: int) -> frozenset[int]:
+    for size in sizes:
+        imported_with_probes(source)["check"](size)
+    return take_covered()
+
+
+def run_with(seed: int, *traits: str) -> IndexedRun:
+    return IndexedRun(Profile("narrow"), seed, traits, 1)
+
+
+def test_a_statement_that_has_not_run_is_listed() -> None:
+    change, source = change_of("note(size)", "note(0)"), SOURCE.replace("note(size)", "note(0)")
+    assert [change.not_executed(covered_by(source, size)) for size in (1, 9)] == [["impl/a.py:4"], []]
+
+
+@pytest.mark.parametrize(("sizes", "is_new"), [([2], False), ([3], True), (5 * [1], True)])
+def test_a_boundary_and_a_repetition_are_points_of_their_own(sizes: list[int], is_new: bool) -> None:
+    assert bool(covered_by(SOURCE, *sizes) - covered_by(SOURCE, 1)) == is_new
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "size and 6 // size",
+        "size or []",
+        "0 < size <= 2",
+        "[each for each in range(3) if each >= size or not each]",
+        "(half := size // 2) > 0 and half",
+        "{size} <= {1, 2} if size != 3 else None",
+    ],
+)
+def test_probes_do_not_change_a_value(expression: str) -> None:
+    source = f"def check(size):\n    return {expression}\nvalues = repr([*map(check, range(4))])"
+    exec(source, plain := dict[str, Any]())
+    assert imported_with_probes(source)["values"] == plain["values"] and take_covered()
+
+
+@pytest.mark.parametrize(("find", "replacement", "size"), [(" and size != 7", "", 7), (">", ">=", 3)])
+def test_the_aim_soon_repeats_the_one_earlier_run_that_a_change_affects(find: str, replacement: str, size: int) -> None:
+    source = SOURCE.replace("> LIMIT", "> LIMIT and size != 7")
+    change, index = Change("base"), CoverageIndex()
+    change.compare({"impl/a.py": source}, {"impl/a.py": source.replace(find, replacement)})
+    for seed in range(-200, 200):
+        index.add(run_with(seed), covered_by(source, seed))
+    aim = Aim(change.functions, index, ["narrow"], repeat(Profile("narrow")))
+    assert [aim.choose(seed)[1] for seed in range(1000, 1030)].count(size) == 1
+
+
+def test_a_variation_keeps_the_trait_that_leads_to_the_change_and_adds_a_mentioned_feature() -> None:
     functions, index = change_of(">", ">=").functions, CoverageIndex()
     for partner in ("tags", "acls", "cors"):
-        index.add(IndexedRun("narrow", ("uploads", partner), 1), [functions[0].changed[0].id])
-        index.add(IndexedRun("narrow", ("copies", partner), 1), [])
+        index.add(run_with(1, "uploads", partner), [functions[0].changed[0].id])
+        index.add(run_with(2, "copies", partner), [])
     aim = Aim(functions, index, ["narrow"], repeat(Profile("narrow")))
-    assert {trait for seed in range(50) for trait in aim.profile(seed).traits} == {"uploads", "rate_limits"}
+    assert {trait for seed in range(50) for trait in aim.choose(seed)[0].traits} == {"uploads", "rate_limits"}
+
+
+def test_with_an_empty_cache_the_aim_learns_from_its_own_runs() -> None:
+    functions, targets = change_of(">", ">=").functions, ["store", "volumes", "log-tier", "bit-rot"]
+    aim, arrivals = Aim(functions, CoverageIndex(), targets, cycle(map(Profile, targets))), 0
+    for seed in range(100):
+        profile, _ = aim.choose(seed)
+        arrivals += (arrives := profile.target == "log-tier")
+        aim.learn(IndexedRun(profile, seed, (), 1), {functions[0].changed[0].id} if arrives else set())
+    assert 75 < arrivals < 97
 
 
 def test_the_cache_joins_searches_and_ignores_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AMBERIO_CACHE_DIR", str(tmp_path))
-    runs = {7: IndexedRun("narrow", ("tags",), 1), 8: IndexedRun("store", (), 2)}
+    runs = {POINTS_MAX: run_with(1, "tags"), 2 * POINTS_MAX: run_with(2)}
     for statement, run in runs.items():
         (index := CoverageIndex()).add(run, [statement])
         index.save()
     (tmp_path / "search/1-damaged.coverage").write_bytes(b"x")
     cached = CoverageIndex.cached(runs)
-    assert {each: cached.members(own) for each, own in cached.executing.items()} == {7: [runs[7]], 8: [runs[8]]}
+    assert {point: cached.runs[at] for point, own in cached.covering.items() for at in members(own)} == runs
 
 
 @pytest.mark.parametrize(
