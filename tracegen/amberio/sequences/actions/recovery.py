@@ -65,7 +65,10 @@ async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> 
         await operator.poll("admin:GetObjectDurability", {"copies": unread}, path=path)
     write = asyncio.create_task(operator.requests.execute(Step(0, ROOT, "s3:PutObject", **put), state))
     await asyncio.sleep(OUTAGE_S)
-    if write.done():
+    # A recovered site must look up a key that it does not know, and writes nothing if the origin denies that.
+    may_be_denied = fault == "key" and state.is_recovered and not has_former
+    is_denied = may_be_denied and write.done() and write.result().reply.error == "403 AccessDenied"
+    if write.done() and not is_denied:
         error = "424 NotShipped" if state.origin_mode == "write_through" else ""
         expect("the error of a write that is not archived", write.result().reply.error, error)
         expect("whether nothing is said to wait in an outage", await _has_no_lag(operator), False)
@@ -75,7 +78,7 @@ async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> 
     for node in state.nodes:
         origin.route(node).faults = RouteFaults()
         origin.end_hanging_requests(node)
-    await write
+    await (operator.call("s3:PutObject", **put) if is_denied else write)
     if fault == "key":
         await operator.call("archive:Retry", **named)
     await _await_shipped(operator)
