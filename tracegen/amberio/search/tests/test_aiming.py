@@ -9,7 +9,7 @@ import pytest
 
 from tracegen.amberio.search.aiming.aim import Aim
 from tracegen.amberio.search.aiming.base import replay_on_base
-from tracegen.amberio.search.aiming.change import Change
+from tracegen.amberio.search.aiming.change import Change, git
 from tracegen.amberio.search.aiming.index import CoverageIndex, IndexedRun, members
 from tracegen.amberio.search.aiming.probes import Probes, take_covered, with_probes
 from tracegen.amberio.search.aiming.statements import POINTS_MAX
@@ -50,6 +50,23 @@ def test_a_change_has_the_statements_that_it_affects(find: str, replacement: str
 
 def test_a_changed_constant_is_reported_as_not_measured() -> None:
     assert change_of("= 3", "= 4").unmeasured == ["impl/a.py:1"]
+
+
+@pytest.mark.gate  # needs Git
+def test_a_change_includes_untracked_files_but_not_what_the_base_branch_did_later(tmp_path: Path) -> None:
+    def commit(source: str) -> None:
+        (tmp_path / "impl/a.py").write_text(source)
+        git(tmp_path, "add", ".")
+        git(tmp_path, "-c", "user.name=A", "-c", "user.email=a@example.org", "commit", "--message=Edit")
+
+    (tmp_path / "impl").mkdir()
+    git(tmp_path, "init", "--initial-branch=main")
+    commit(SOURCE)
+    commit(SOURCE.replace("return 1", "return 2"))
+    git(tmp_path, "switch", "--create", "topic", "main^")
+    commit(SOURCE.replace(">", ">="))
+    (tmp_path / "impl/b.py").write_text("def new():\n    return 0\n")
+    assert [each.name for each in Change.since("main", tmp_path).functions] == ["check", "new"]
 
 
 @cache

@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 
 from tracegen.amberio.mutants.process import call_with
 from tracegen.amberio.search import regression
+from tracegen.amberio.search.aiming import index
 from tracegen.amberio.search.exploration import MeasuredRun
 from tracegen.amberio.search.regression import failure_of
 from tracegen.amberio.targets.case import Case, RunResult
@@ -45,6 +46,11 @@ class FakeRuns:
         if case.target == self.crashing:
             return ChildDied("a worker process died with exit code 3")
         return MeasuredRun(msgspec.structs.replace(RunResult.of([]), cpu_s=10 if case.target == "model" else 1))
+
+
+@pytest.fixture(autouse=True)
+def empty_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(index, "user_cache", lambda: tmp_path / "cache")
 
 
 @pytest.fixture
@@ -127,3 +133,10 @@ def test_a_failure_becomes_a_test_that_fails_only_with_the_bug(
     source = Path(report["findings"][0]["test"]).read_text()
     assert steps in source
     assert call_with([mutant], failure_of, source) and not failure_of(source)
+
+
+@pytest.mark.deep  # the result depends on the commit, and not only on the tree
+def test_an_aimed_search_with_an_empty_cache_blames_the_change(tmp_path: Path) -> None:
+    limits = "--seed=1", "--max-runs=100", "--fail-fast", "--no-shrink"
+    code, report = search(tmp_path, "--since=HEAD", "--mutant=range-off-by-one", "--target=narrow", *limits)
+    assert (code, report["findings"][0]["cause"]) == (1, "the change caused this: the same run passes on HEAD")
