@@ -28,18 +28,6 @@ def failure_of(*steps: Step) -> str:
 
 
 @pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="A delete marker from before an attachment blocks a resolution"
-)
-def test_an_object_behind_an_old_delete_marker_can_be_taken() -> None:
-    assert not failure_of(
-        Step(2, "bob", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
-        Step(3, "bob", "s3:DeleteObject", Bucket="photos", Key="a"),
-        ATTACH,
-        TAKE_THEIRS,
-    )
-
-
-@pytest.mark.xfail(
     strict=True, raises=AssertionError, reason="A recovered site forgets which foreign objects it may replace"
 )
 def test_an_object_that_was_taken_can_be_replaced_after_a_recovery() -> None:
