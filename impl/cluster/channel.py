@@ -12,7 +12,6 @@ from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Dialling, Hello, LinkRefused, Seals
 from impl.cluster.link import Link
-from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, FrameKind, record
 from impl.protocol.messages import Failure
 from impl.protocol.upgrade import OLDEST
@@ -127,16 +126,15 @@ class Channel:
         if self._link is not None:
             self._link.send(kind, 0, payload)
 
-    def status(self, bulk: "Channel") -> PeerStatus:
-        """Return the peer's status, given that this is its control channel and `bulk` is its bulk channel.
+    @property
+    def is_silent(self) -> bool:
+        """Whether there is no link, or nothing has arrived on it for two intervals of pings."""
+        return self._link is None or self._endpoint.clock.monotonic_s() - self._link.received_s > 2 * PING_S
 
-        An otherwise healthy peer is suspect if this channel is down or silent, or if `bulk` has no link to the same
-        process of the peer.
-        """
-        seen, link = self._endpoint.liveness.status(self._node), self._link
-        is_silent = link is None or self._endpoint.clock.monotonic_s() - link.received_s > 2 * PING_S
-        is_suspect = is_silent or bulk._link is None or bulk._incarnation != self._incarnation
-        return PeerStatus("suspect", seen.incarnation) if is_suspect and seen.status == "healthy" else seen
+    @property
+    def peer_process(self) -> tuple[int, int] | None:
+        """The disk generation and incarnation of the process at the other end of the link, or None without a link."""
+        return None if self._link is None else (self._disk_generation, self._incarnation)
 
     def silent_s(self) -> float:
         """Return the age of the first request sent since the peer's last message, or 0 if there is none or no link."""

@@ -347,8 +347,12 @@ class Peers:
         return True
 
     def statuses(self) -> dict[str, PeerStatus]:
-        """Return the status of each peer, by node id. A peer that only other nodes can reach is suspect."""
-        return {node: channel.status(self._bulk[node]) for node, channel in self._control.items()}
+        """Return the status of each peer, by node id.
+
+        An otherwise healthy peer is suspect if its control link is silent, or if its bulk link does not lead to the
+        same process. The two links reconnect separately.
+        """
+        return {node: self._status(node) for node in self._control}
 
     def silent_s(self, node: str) -> float:
         """Return for how long a peer has been silent with a request outstanding, or 0. Use this only as a hint."""
@@ -357,6 +361,11 @@ class Peers:
     def unreachable(self) -> dict[str, str]:
         """Return the last connection error of each peer that has no working control link, by node id."""
         return {node: channel.last_error for node, channel in self._control.items() if not channel.is_connected}
+
+    def _status(self, node: str) -> PeerStatus:
+        seen, control = self._liveness.status(node), self._control[node]
+        is_suspect = control.is_silent or self._bulk[node].peer_process != control.peer_process
+        return PeerStatus("suspect", seen.incarnation) if is_suspect and seen.status == "healthy" else seen
 
     def _ping_all(self) -> None:
         now_s = self._clock.monotonic_s()
