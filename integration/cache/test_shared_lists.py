@@ -97,6 +97,20 @@ def test_a_list_renews_unchanged_objects_and_reveals_the_others(nodes: Nodes, mo
     assert bucket.clients[2].get("a") == b"changed"
 
 
+@pytest.mark.parametrize("query", [{}, {"KeyMarker": "a"}, {"MaxKeys": 1}, {"Delimiter": "-"}], ids=str)
+def test_a_list_of_versions_reveals_a_deletion_and_keeps_the_other_entries(
+    nodes: Nodes, moto: Moto, query: dict[str, object]
+) -> None:
+    bucket = filled(nodes, moto)
+    bucket.admin("POST cache/warm")
+    bucket.origin.delete_object(Key="a0")
+    lister, reader, _ = bucket.clients
+    list(lister.s3.get_paginator("list_object_versions").paginate(Bucket=bucket.name, **query))
+    assert reader.get("a0") is None
+    moto.trouble = lambda _: "cut"
+    assert reader.listed() == [key for key in KEYS if key != "a0"]
+
+
 @pytest.mark.parametrize(("settings", "status"), [({}, "hit"), ({"ttl_s": 0, "serves_stale": True}, "stale")])
 def test_nothing_that_leaves_an_object_unchanged_stops_it_from_being_served_in_an_outage(
     nodes: Nodes, moto: Moto, settings: dict[str, object], status: str

@@ -160,6 +160,17 @@ def test_versions_are_those_of_the_origin(nodes: Nodes, moto: Moto) -> None:
     assert bucket.clients[1].get("k") == b"old"
 
 
+def test_no_read_returns_an_older_version_than_one_that_was_read_by_its_id(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    bucket.origin.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+    bucket.clients[0].put("k", b"old")
+    version = bucket.origin.put_object(Key="k", Body=b"new")["VersionId"]
+    assert [bucket.clients[0].get("k", VersionId=version), bucket.clients[1].get("k")] == [b"new", b"new"]
+    marker = bucket.origin.delete_object(Key="k")["VersionId"]
+    assert nodes.request(f"HEAD /{bucket.name}/k?versionId={marker}").status in (404, 405)
+    assert bucket.clients[1].get("k") is None
+
+
 @pytest.mark.parametrize("size_bytes", [10, 512 * KIB, MIB + 1])
 @pytest.mark.parametrize("is_intact", [True, False])
 def test_the_origin_stores_a_body_only_if_its_trailing_checksum_holds(

@@ -1,13 +1,7 @@
 """The defects in docs/known-issues.md that concern other writers at an origin. Each test states the right behaviour."""
 
-from pathlib import Path
-
 import pytest
 
-from integration.support import moto_server
-from integration.support.attached import attached
-from integration.support.cluster import Nodes, running
-from integration.support.presets import ADMINISTERED
 from tracegen.amberio.cluster.scripting import expect
 from tracegen.amberio.model.steps import Content, Step
 from tracegen.amberio.sequences.features import Setup
@@ -33,15 +27,3 @@ def failure_of(*steps: Step) -> str:
 def test_an_object_that_was_taken_can_be_replaced_after_a_recovery() -> None:
     put = Step(7, "bob", "s3:PutObject", Bucket="photos", Key="a", Body=Content(2, 5))
     assert not failure_of(ATTACH, TAKE_THEIRS, Step(6, "root", "operator:LoseSite"), put)
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Requests for versions do not always refresh the cache")
-def test_no_read_returns_an_older_version_than_one_that_was_read_by_its_id(tmp_path: Path) -> None:
-    with moto_server.running() as moto, running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as nodes:
-        bucket = attached(nodes, moto, ttl_s=3600)
-        bucket.origin.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
-        bucket.origin.put("k", b"old")
-        expect("the first read", bucket.clients[0].get("k"), b"old")
-        version = bucket.origin.put_object(Key="k", Body=b"new")["VersionId"]
-        expect("the read by id", bucket.clients[0].get_object(Key="k", VersionId=version)["Body"].read(), b"new")
-        assert bucket.clients[0].get("k") == b"new"

@@ -214,7 +214,7 @@ async def _list_nested(
 
     if max_items == 0:
         return NestedPage(items, groups, None, None)
-    if id_marker and key_marker and key_marker.startswith(prefix) and not _group(key_marker, prefix, delimiter):
+    if id_marker and key_marker and key_marker.startswith(prefix) and not common_prefix(key_marker, prefix, delimiter):
         for key, item in (await source(key_marker, None, 1)).items:
             if key == key_marker and not await fits(key, item, id_marker):
                 return NestedPage(items, groups, *last)
@@ -232,7 +232,7 @@ async def _entries(
     source: PageSource[T], prefix: str, delimiter: str, marker: str | None, wanted: int, seek_items: int
 ) -> AsyncGenerator[_Entry[T], None]:
     """Yield the keys and common prefixes after the marker, in order. `wanted` estimates how many are needed."""
-    passing = _group(marker, prefix, delimiter) if marker else None
+    passing = common_prefix(marker, prefix, delimiter) if marker else None
     after = past(passing) if passing else marker or None
     limit, items_an_entry = seek_items if delimiter else PAGE_ITEMS_MAX, 1
     while True:
@@ -241,7 +241,7 @@ async def _entries(
         for key, value in page.items:
             if passing and key.startswith(passing):
                 continue
-            passing = _group(key, prefix, delimiter)
+            passing = common_prefix(key, prefix, delimiter)
             yield _Entry(passing, None) if passing else _Entry(key, (value,))
             shown += 1
         if page.next_after is None:
@@ -253,7 +253,7 @@ async def _entries(
         limit = seek_items if is_worth_seeking else min(limit * 4, PAGE_ITEMS_MAX)
 
 
-def _group(key: str, prefix: str, delimiter: str) -> str | None:
+def common_prefix(key: str, prefix: str, delimiter: str) -> str | None:
     """Return the common prefix under which a key is grouped, or None if the key is listed by itself."""
     if not delimiter or not key.startswith(prefix):
         return None

@@ -63,6 +63,14 @@ class Exchange(NamedTuple):
     id: str
     origin_id: str
     notes: Mapping[str, Note]
+    may_install: bool = True
+
+    def distrusted(self) -> "Exchange":
+        """Return this exchange for a response that may be outdated or incomplete.
+
+        Publishing such a response only removes the entries that it contradicts (spec: Publish without `installs`).
+        """
+        return self._replace(may_install=False)
 
     def backdated(self, age_s: float) -> "Exchange":
         """Return this exchange for a response that was already `age_s` old, so that its entries expire sooner."""
@@ -179,13 +187,15 @@ class Index:
         Returns the single keys and folders that have become unknown, up to 1,000 for each replica. The caller may
         hand them to `repairs`.
         """
-        request, origin_id, notes = exchange
+        request, origin_id, notes, may_install = exchange
         keys, parts = union(seen.facts), states(seen.facts, UNSEEN if seen.source == "list" else "")
         self._trace.emit_parts("Ask", origin_id, parts, request=request, source=seen.source)
         term = self._routed(request, origin_id, keys, await self._terms.current())
         if is_new_term := any(note.term != term.number for note in notes.values()):
             notes = {}  # A slow reader of the old term must not find the response (spec: MayInstall).
-        calls = {node: Publish(origin_id, notes.get(node), seen, request) for node in term.replicas}
+        calls = {
+            node: Publish(origin_id, notes.get(node) if may_install else None, seen, request) for node in term.replicas
+        }
         results: dict[str, Published] = {}
         async with aclosing(self._calls.responses(calls, Published)) as responses:
             async for node, result in responses:

@@ -38,8 +38,8 @@ from impl.protocol.key_ranges import KeyRange, only
 
 SEARCHED_FOLDERS_MAX: Final = 16
 """The most folders above a key that a read looks up in the index. For a deeper key, asking the origin is cheaper."""
-_ABOUT_OBJECT: Final = (404, 409, 412, 416)
-"""The HTTP error statuses that reveal something about the current object to a client."""
+_ABOUT_OBJECT: Final = (404, 405, 409, 412, 416)
+"""The HTTP error statuses that reveal something about a key's state. A read of a delete marker gets 405."""
 
 
 @dataclass(frozen=True)
@@ -71,21 +71,20 @@ class SharedBucket:
     async def bypass(self, request: OriginRequest) -> OriginResponse:
         """Send a read of one object directly to the origin. The caller must read the response or close it.
 
-        Unless the read names a version, the key's entry is then refreshed, so that later reads show nothing older.
+        The key's entry is then refreshed, so that later reads show nothing older. A read that names a version is no
+        exception, because that version may be newer than the entry.
         """
         note_miss()
-        is_current = "versionId" not in request.query
         try:
             response = await unless_client_leaves((await self.origins.client(self.name, self.origin)).open(request))
         except NegativeResponse as refusal:
-            if is_current and refusal.reply.status in _ABOUT_OBJECT:
+            if refusal.reply.status in _ABOUT_OBJECT:
                 await self._refresh(request)
             raise
         refuse_ciphertext(self.origin, response)
         with ExitStack() as on_failure:
             on_failure.callback(response.close)
-            if is_current:
-                await self._refresh(request)
+            await self._refresh(request)
             on_failure.pop_all()
         return response
 

@@ -20,9 +20,12 @@ from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin
 from impl.origin.shared.lists import WITH_RESTORE_STATUS, description_of, visible_names
 from impl.protocol.cache import ABSENT, Observation, Page, PageQuery
+from impl.protocol.key_ranges import below
 
 _KEYS: Final = ("Key", "Prefix", "KeyMarker", "NextKeyMarker")
 _ITEMS: Final = ("CommonPrefixes", "Version", "DeleteMarker", "Upload")
+_MINIO_MARKER_SUFFIX: Final = "[minio_cache:"
+"""The beginning of the text that MinIO appends to the key in a NextKeyMarker."""
 
 
 async def keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, max_keys: int) -> Keys:
@@ -58,18 +61,14 @@ async def keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, ma
 async def versions(call: S3Call) -> Response:
     """Serve ListObjectVersions from the origin, and publish what the page shows of the current objects.
 
-    A client chooses the arguments, and must not decide with them what other clients see. A marker may select a snapshot
-    or skip keys, so the keys of such a page are only marked for revalidation.
+    A client chooses the arguments, and must not decide with them what other clients see. A marker, for example, may
+    select a snapshot or skip keys. Such a page creates no entries, but it removes those that it contradicts.
     """
-    shared, arguments = cached.shared_bucket(call), call.arguments
-    query = PageQuery(arguments.get("prefix", ""), "", 0, arguments.get("delimiter") == "/")
-    exchange = await shared.note([query.keys])
+    shared = cached.shared_bucket(call)
+    exchange = await shared.note([below(call.arguments.get("prefix", ""))])
     document = await _from_origin(call, "versions")
-    seen = await parsed(document, partial(_current_objects, shared.origin, query, _is_ordinary(call, shared.origin)))
-    if _has_marker(call):
-        await shared.suspect([fact.start for fact in seen.facts[: listing.ENTRIES_MAX]])
-    else:
-        await shared.publish(exchange, seen)
+    seen, is_reliable = await parsed(document, partial(_current_objects, call, shared.origin))
+    await shared.publish(exchange if is_reliable else exchange.distrusted(), seen)
     return xml_response(await parsed(document, partial(_translated, call)))
 
 
@@ -91,34 +90,51 @@ async def _from_origin(call: S3Call, sub_resource: str) -> bytes:
     return (await shared.call(OriginRequest("GET", None, query, headers)))[1]
 
 
-def _has_marker(call: S3Call) -> bool:
-    return bool(call.arguments.get("key-marker") or call.arguments.get("version-id-marker"))
+def _query_of_versions(call: S3Call) -> PageQuery:
+    """Return the query for the keys whose current versions a request for versions asks for."""
+    prefix, delimiter = call.arguments.get("prefix", ""), call.arguments.get("delimiter", "")
+    marker = call.arguments.get("key-marker", "").partition(_MINIO_MARKER_SUFFIX)[0]
+    if folder := listing.common_prefix(marker, prefix, delimiter):
+        marker = listing.past(folder)
+    return PageQuery(prefix, marker, listing.max_entries("max-keys", call.arguments.get("max-keys")), delimiter == "/")
 
 
-def _is_ordinary(call: S3Call, origin: Origin) -> bool:
+def _is_ordinary(call: S3Call, origin: Origin, size: int) -> bool:
     """Return whether a request for versions begins a listing in the way in which the cache would begin one itself."""
-    size = listing.max_entries("max-keys", call.arguments.get("max-keys"))
     has_usual_size = size > 1 if origin.lists_like_s3 else size == listing.ENTRIES_MAX
-    return has_usual_size and not _has_marker(call) and call.arguments.get("delimiter", "") in ("", "/")
+    has_marker = call.arguments.get("key-marker") or call.arguments.get("version-id-marker")
+    return has_usual_size and not has_marker and call.arguments.get("delimiter", "") in ("", "/")
 
 
-def _current_objects(origin: Origin, query: PageQuery, is_ordinary: bool, document: bytes) -> Observation:
-    """Return what a page of versions shows of the current objects. A common prefix may have only delete markers."""
-    root, start = parse(document), origin.location.prefix
-    named = {item: key.removeprefix(start) for item, key in _names(root).items() if key.startswith(start)}
-    named = {item: key for item, key in named.items() if visible_names(query, [key]) == [key]}
-    if any(REPLACEMENT in key for key in named.values()):  # The origin may have ignored the encoding.
-        named, is_ordinary = {item: key for item, key in named.items() if REPLACEMENT not in key}, False
-    folders = sorted({key for item, key in named.items() if item.tag == "CommonPrefixes"})
+def _current_objects(call: S3Call, origin: Origin, document: bytes) -> tuple[Observation, bool]:
+    """Return what a client concludes about the current objects from a page of versions, and whether that is reliable.
+
+    A client takes each omitted key between the marker and the page's end for absent. A common prefix shows nothing,
+    because it may have only delete markers.
+    """
+    root, start, query = parse(document), origin.location.prefix, _query_of_versions(call)
+    listed = {item: key.removeprefix(start) for item, key in _names(root).items() if key.startswith(start)}
+    named = {item: key for item, key in listed.items() if visible_names(replace(query, after=""), [key]) == [key]}
+    folders = {key for item, key in named.items() if item.tag == "CommonPrefixes"}
     latest = {key: item for item, key in named.items() if item.findtext("IsLatest") == "true"}
     current = {
         key: description_of(listed_object(item)) if item.tag == "Version" else ABSENT for key, item in latest.items()
     }
-    is_last = root.findtext("IsTruncated") == "false"
-    is_complete = is_ordinary and (is_last or (origin.lists_like_s3 and named))
-    if not is_complete or {*named.values()} != {*current, *folders}:
-        return replace(Observation.of_keys(current), source="list")  # The page proves no key to be absent.
-    return replace(Page(current, folders, None if is_last else max(named.values())).observation(query), folders=[])
+    # A page may begin with the older versions of its marker's key, and some stores list in another order.
+    earlier = {key for key in named.values() if key not in query.keys}
+    facts = Observation.of_keys({key: current.get(key) for key in earlier - folders}).facts
+    is_last = root.findtext("IsTruncated") == "false" and query.limit > 0
+    last = max((key for key in listed.values() if key in query.keys), default=None)
+    if is_last or last:
+        objects = {key: each for key, each in current.items() if key not in earlier}
+        facts += Page(objects, sorted(folders - earlier), None if is_last else last).observation(query).facts
+    is_reliable = (
+        _is_ordinary(call, origin, query.limit)
+        and (is_last or origin.lists_like_s3)
+        and {*named.values()} == {*current, *folders}
+        and not any(REPLACEMENT in key for key in named.values())  # The origin may have ignored the encoding.
+    )
+    return Observation(facts, "list"), is_reliable
 
 
 def _translated(call: S3Call, document: bytes) -> bytes:

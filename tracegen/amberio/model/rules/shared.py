@@ -11,15 +11,16 @@ oldest state that fits the response, and loses the states before that one.
 A state has only the key's current version, and is empty for a delete marker, because the cache keeps no other versions.
 """
 
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
+from itertools import dropwhile
 from typing import Any, Final
 
 from tracegen.amberio.model import access
 from tracegen.amberio.model.patterns import ANY, OneOf, matches
 from tracegen.amberio.model.principals import DENIED
-from tracegen.amberio.model.request import INVALID, Refusal, Request, is_read, read, rule
+from tracegen.amberio.model.request import INVALID, Request, is_read, read, rule
 from tracegen.amberio.model.rules.objects import customer_key, with_range
 from tracegen.amberio.model.rules.origins import check_may_be_shared, is_offered, renew
 from tracegen.amberio.model.state import Attachment, Bucket, State, Version
@@ -53,35 +54,17 @@ def at_origin(request: Request) -> Any:
 @rule("shared:GetObject", "shared:HeadObject")
 def get_object(request: Request) -> Document:
     origin, view, path = _origin(request), with_origins(request.state), (request["Bucket"], request["Key"])
-    outdated = () if request.given("PartNumber", "SSECustomerKey") else request.state.outdated.get(path, ())
-    if request["VersionId"]:
-        return _get_version(request, () if _revalidates(request, origin) else outdated)
+    is_cached = not (request.given("PartNumber", "SSECustomerKey") or _revalidates(request, origin))
+    outdated = request.state.outdated.get(path, ()) if is_cached else ()
+    if named := request["VersionId"]:  # A read of any version but the cached one refreshes the key's entry.
+        outdated = tuple(dropwhile(lambda each: not each or each[0].id != named, outdated))
     if request.state.expired.get(path):
         request.state = replace(request.state, expired=request.state.expired | {path: ()})
-    if outdated and _revalidates(request, origin):
-        request.state = replace(request.state, outdated=request.state.outdated | {path: ()})
-    elif outdated:
+    if request.state.outdated.get(path):
+        request.state = replace(request.state, outdated=request.state.outdated | {path: outdated})
+    if outdated:
         view.buckets[request["Bucket"]].objects = {request["Key"]: outdated[0]}
         request.otherwise = replace(request.state, outdated=request.state.outdated | {path: outdated[1:]})
-    return _get_from(request, view)
-
-
-def _get_version(request: Request, outdated: Iterable[tuple[Version, ...]]) -> Document:
-    """Predict a read that names a version: from the origin, or from an outdated state in which it was current.
-
-    The response does not say which version is current, so the key keeps all its states.
-    """
-    for cached in (each for each in outdated if each and each[0].id == request["VersionId"]):
-        hit, view = Request(request.state, request.step), with_origins(request.state)
-        view.buckets[request["Bucket"]].objects = {request["Key"]: cached}
-        with suppress(Refusal):
-            if matches(response := _get_from(hit, view), request.found, dict(view.learned)) and not hit.errors:
-                return response
-        request.optional_errors += hit.errors
-    return _get_from(request, with_origins(request.state))
-
-
-def _get_from(request: Request, view: State) -> Document:
     response = {**_by_s3(request, view), "LastModified": ANY}
     optional = [name for name in response if name.startswith("Checksum") and request.step.name == "GetObject"]
     return response | {name: OneOf((response[name], None)) for name in optional}
@@ -130,18 +113,16 @@ def list_objects(request: Request) -> Any:
 
 @rule("shared:ListObjectVersions")
 def list_versions(request: Request) -> Any:
-    """Predict a list of the origin's versions, after which the cache serves no state that the list contradicts.
-
-    Only a list that is not divided into pages, and has no unusual delimiter, tells the cache of the keys that it omits.
-    """
+    """Predict a list of the origin's versions, after which the cache serves no state that the list contradicts."""
     name, prefix, delimiter = request["Bucket"], request["Prefix"] or "", request["Delimiter"] or ""
     page = passed_on(request)
     state = request.state = request.state.copy()
     renew(state, name, _origin(request), prefix)
     latest = {each["Key"]: each.get("ETag") for each in page["Versions"] + page["DeleteMarkers"] if each["IsLatest"]}
-    is_whole = not request.given("KeyMarker", "MaxKeys") and delimiter in ("", "/")
     for key in (key for bucket, key in state.outdated if bucket == name and key.startswith(prefix)):
-        if key in latest or (is_whole and not common_prefix(key, prefix, delimiter)):
+        folder = common_prefix(key, prefix, delimiter)
+        is_covered = (folder or key) > (request["KeyMarker"] or "") and {"Prefix": folder} not in page["CommonPrefixes"]
+        if key in latest or is_covered:
             alike = (each for each in state.outdated[name, key] if (each[0].etag if each else None) == latest.get(key))
             state.outdated[name, key] = tuple(alike)
     return page
