@@ -179,7 +179,10 @@ class _Trial:
     async def clean_up(self) -> None:
         for key, version in self._written:
             with suppress(AmberioError):  # the key may not delete, or the bucket has a default retention
-                await self._client.call(OriginRequest("DELETE", key, {"versionId": version} if version else {}))
+                query = {"versionId": version} if version else {}
+                response, _ = await self._client.call(OriginRequest("DELETE", key, query))
+                if not version and response.headers.get("x-amz-delete-marker") == "true":  # Versioning is suspended.
+                    await self._client.call(OriginRequest("DELETE", key, {"versionId": "null"}))
 
     async def _writes(self, operation: str, key: str, condition: dict[str, str]) -> bool:
         if operation == "PutObject":
