@@ -18,7 +18,7 @@ pytestmark = pytest.mark.gate
 
 
 @pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="A recovered site forgets which foreign objects were read"
+    strict=True, raises=AssertionError, reason="A recovered site forgets which foreign objects it may replace"
 )
 def test_an_object_that_was_read_can_be_replaced_after_a_recovery(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(exclusive, "admitting_reads", lambda _: ())

@@ -8,7 +8,6 @@ listed first:
     displaced/ATTACHMENT/KEY/ID/...   what another cluster had left in the place of a record
     deleted/ATTACHMENT/KEY/ID         a deletion note: the origin that the bucket moves from has a stale record
     deleted/ATTACHMENT/KEY/object     the same for the ordinary object
-    taken/ATTACHMENT/KEY/object       a note that an operator has chosen another writer's object
     labels/KEY/WRITE                  the record of an ordinary object whose metadata cannot describe it
     linked                            exists once a record relies on a native version for its body
 
@@ -39,7 +38,7 @@ from impl.base.model import (
 from impl.origin.definition import RESERVED
 from impl.protocol import versions
 
-Folder = Literal["versions", "bodies", "displaced", "deleted", "taken"]
+Folder = Literal["versions", "bodies", "displaced", "deleted"]
 DEFAULT_ATTACHMENT: Final = "default"
 LABELS: Final = RESERVED + "labels/"
 RECORD_BYTES_MAX: Final = 4 * 1024 * 1024

@@ -37,7 +37,6 @@ from impl.origin.exclusive.missing_bodies import replaced_meanwhile, report_lost
 from impl.origin.exclusive.refusals import OriginQuarantine
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
-from impl.origin.exclusive.taken import note_taken
 from impl.protocol.messages import Read, State
 from impl.protocol.operations import Admit, Amend, Assign, Condition, Delete, Import, Mark, Put, Write
 from impl.protocol.origin_fields import OriginTerms
@@ -135,9 +134,7 @@ class Conflicts:
             fetched = await tier.origin_bucket.get(about.key, 0, size_bytes or None, if_match=about.etag)
             stored = await self._uploads.store(StreamedBody(fetched.chunks, size_bytes), *self._locate(path), 0, path)
             change = replace(change, body=stored.body, parts=stored.parts)
-        generation = await self._run(path, head, change)
-        await note_taken(tier, path, about, max(self._context.clock.now_ms(), head.updated_at_ms))
-        return generation
+        return await self._run(path, head, change)
 
     async def report(self, path: str, head: Head) -> None:
         """Find out why a head's body could not be read from its origin, and raise the error for the reader.

@@ -40,7 +40,6 @@ from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.running import RunningShipments
 from impl.origin.exclusive.staging.records import StagedUpload
 from impl.origin.exclusive.staging.stager import Stager, UploadLost, needs_staging
-from impl.origin.exclusive.taken import was_taken_before
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.versions.order import FlushAll, ShipmentOrder
 from impl.origin.exclusive.versions.store import RecordStore
@@ -404,7 +403,7 @@ class Shipper:
             return True  # this very version, which a site that was lost during a detach had already moved
         if head.blind_since and not is_foreign(seen, await tier.exclusive_since_ms(self._reader), head.blind_since):
             return True
-        return tier.is_folder(path, seen.etag) or await was_taken_before(tier, path, seen, head)
+        return tier.is_folder(path, seen.etag)
 
     async def _admit_altered(self, path: str, head: Head, etag: str) -> None:
         """Let shipments replace the wrong bytes that the origin has stored. They look like another writer's object."""

@@ -104,8 +104,8 @@ class Version:
     """
     is_imported: bool = False
     is_foreign: bool = False
-    is_admitted_by_read: bool = False
-    """Whether the cluster may replace this version of another writer only because a client has read it."""
+    needs_admission: bool = False
+    """Whether another writer put the version at the origin after the attachment. Replacing it unread is a conflict."""
     replication: str = ""
     replicated_to: str = ""
     """The ARN of the bucket that has received this version's replica, or ""."""

@@ -150,7 +150,8 @@ def steps_of_conflict(state: State, step: Step) -> Iterator[Step]:
 
 @rule("origin:PutObject", "origin:DeleteObject")
 def write_theirs(request: Request) -> object:
-    _attached(request)[1].conflict = Conflict(request["Key"], _foreign(request) if request["Body"] else None)
+    theirs = replace(_foreign(request), needs_admission=True) if request["Body"] else None
+    _attached(request)[1].conflict = Conflict(request["Key"], theirs)
     return ANY
 
 
@@ -167,8 +168,6 @@ def list_either(request: Request) -> Any:
         if not own or (_is_plain(own) and (own[0].is_imported or request.state.forgets_registers)):
             request.otherwise = request.state.copy()
             adopting, its_origin = _attached(Request(request.otherwise, request.step))
-            theirs = origin.conflict.theirs and replace(origin.conflict.theirs, is_admitted_by_read=True)
-            its_origin.conflict = origin.conflict._replace(theirs=theirs)
             _adopt(request, adopting)
             its_origin.unread = origin.conflict if origin.conflict.theirs else None
     return _by_s3(request)
@@ -305,11 +304,11 @@ def _by_s3(request: Request) -> Any:
 def admitting_reads(state: State) -> Iterator[Step]:
     """Yield the reads after which a recovered site may again replace the objects of other writers.
 
-    These reads avoid the defect "A recovered site forgets which foreign objects were read" in docs/known-issues.md.
+    These reads avoid the defect "A recovered site forgets which foreign objects it may replace" (docs/known-issues.md).
     """
     for bucket in state.buckets.values():
         for key in bucket.objects:
-            if (version := bucket.current(key)) and version.is_admitted_by_read:
+            if (version := bucket.current(key)) and version.needs_admission:
                 yield read("s3:HeadObject", Bucket=bucket.name, Key=key)
 
 
