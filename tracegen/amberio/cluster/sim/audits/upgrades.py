@@ -20,6 +20,8 @@ class VersionAudit:
         self._versions: dict[str, int] = {}
         self._absent: set[str] = set()
         """The nodes that have been down since before the first request to finalize."""
+        self._outsiders: set[str] = set()
+        """The nodes that have been spare, dead or removed at some time. Finalizing need not have waited for them."""
         self._reported: set[str] = set()
 
     def check(self, nodes: Collection[SimNode]) -> list[str]:
@@ -33,6 +35,7 @@ class VersionAudit:
         self._absent = self._absent & down if self._upgrades.is_finalize_requested else down
         running = [(node, inside.running.context) for node in nodes if (inside := node.inside())]
         for node, context in running:
+            self._outsiders |= {each.name for each in nodes}.difference(context.epochs.current.serving)
             version, formats = context.version.current, [disk.state.version for disk in context.store.disks.serving]
             has_sent = context.endpoint.counters.sent[FrameKind.VERSION] or context.liveness.facts
             if not self._upgrades.is_finalize_requested and (max(version, *formats) > self._first or has_sent):
@@ -41,10 +44,11 @@ class VersionAudit:
                 yield f"{node.name} has entered version {version}, and the previous release could open its disks"
             if version < self._versions.get(node.name, 0) and not node.disk.is_replaced:
                 yield f"{node.name} has gone back to version {version}"
-            if version > self._first and (absent := sorted(self._absent & {*context.epochs.current.serving})):
+            if version > self._first and (absent := sorted(self._absent - self._outsiders)):
                 yield f"{node.name} has entered a version without {', '.join(absent)}, which could still go back"
             self._versions[node.name] = version
         if any(context.version.current > self._first for _, context in running):
             for node, context in running:
-                if context.version.prepared == self._first and not node.disk.is_replaced:
+                is_exempt = node.disk.is_replaced or node.name in self._outsiders
+                if context.version.prepared == self._first and not is_exempt:
                     yield f"a node has entered a version that {node.name} has not prepared"
