@@ -33,7 +33,7 @@ from tracegen.amberio.load.workload.api import api_of
 from tracegen.amberio.load.workload.bucket_settings import SettingsRace
 from tracegen.amberio.load.workload.client import ObjectClient, Shared
 from tracegen.amberio.load.workload.final import await_responses, final_reader, read_everything, write_everywhere
-from tracegen.amberio.load.workload.mix import Arrivals, Script, as_listed, think
+from tracegen.amberio.load.workload.mix import Arrivals, Pace, Script, as_listed, pause
 from tracegen.amberio.load.workload.prefill import FOREVER_US, existing, write_first
 from tracegen.amberio.load.workload.recording import ObjectRecorder
 from tracegen.amberio.load.workload.rivals import send_rivals
@@ -198,10 +198,9 @@ class ObjectClients(_OfScenario):
         arrivals = Arrivals(load.rate_per_s, random.Random(f"{self.scenario.seed}/arrivals"))
         is_open, is_extended = load.loop == "open", phase.is_load_extended
         work = [arrivals.run(duration_s, len(homes), is_extended)] if is_open else []
+        pace: Pace = arrivals.pace if is_open else lambda intention: pause(load, intention.think_s)
         for name, home in homes.items():
-            work.append(
-                ObjectClient(name, home, self.shared).run(until_us, arrivals.pace if is_open else think, is_extended)
-            )
+            work.append(ObjectClient(name, home, self.shared).run(until_us, pace, is_extended))
         if any(fault.nemesis == "rivals" for fault in self.scenario.faults):
             work.append(send_rivals(self.operator.deployment.watch_holds, self.shared, duration_s))
         await together(work)

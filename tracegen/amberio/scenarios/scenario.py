@@ -217,6 +217,7 @@ class SharedOriginShape:
 
 OF_SHARED: Final = (
     "clients_per_node",
+    "loop",
     "think_ms",
     "keys",
     "hot_keys",
@@ -351,7 +352,8 @@ class LoadShape:
         api: "native", or "s3" with one bucket.
         versioning: The S3 bucket's versioning: "off", "enabled" or "suspended".
         loop: "closed" if a client waits for each response and then pauses for `think_ms` on average. "open" if
-            operations arrive at `rate_per_s` over all clients, however slow the responses are.
+            operations arrive at `rate_per_s` over all clients, however slow the responses are. "lockstep" if all idle
+            clients begin an operation at almost the same moment, every `think_ms`.
         keys: The number of keys.
         hot_keys: The number of keys that together receive the fraction `hot_share` of the operations.
         roam: The fraction of operations that a client sends to a node other than its own.
@@ -530,6 +532,8 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
     if scenario.shared_origin and (origin.is_there or scenario.operations or unused):
         remedy = f"leave out [origin] and operations, and of [workload] all but {', '.join(OF_SHARED)}"
         reader.error("shared_origin", "has clients of its own", remedy)
+    if scenario.shared_origin and workload.loop == "open":
+        reader.error("workload.loop", "is 'open'", "the clients of a shared origin wait for responses: leave it out")
     if (workload.api == "s3" or origin.is_attached) and not _BUCKET.fullmatch(scenario.bucket):
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
@@ -599,7 +603,7 @@ def _workload(reader: TableReader, *, is_listed: bool) -> LoadShape:
         api=api,
         versioning=reader.choice("versioning", usual.versioning, VERSIONING),
         clients_per_node=reader.integer("clients_per_node", usual.clients_per_node, 1, 64),
-        loop=reader.choice("loop", usual.loop, ("closed", "open")),
+        loop=reader.choice("loop", usual.loop, ("closed", "open", "lockstep")),
         rate_per_s=reader.number("rate_per_s", usual.rate_per_s, 0.1, 100_000),
         think_ms=reader.number("think_ms", usual.think_ms, 0, 60_000),
         keys=keys,

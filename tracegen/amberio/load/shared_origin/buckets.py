@@ -27,6 +27,7 @@ from tracegen.amberio.load.shared_origin.requests import (
     Client,
     Requests,
 )
+from tracegen.amberio.load.workload.mix import pause
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.core.calling import together
 from tracegen.core.cluster import ControlledOrigin, Outage, PluginCluster
@@ -112,7 +113,7 @@ class SharedBucketClients(Workload):
                     await self._requests.perform(Client(f"{site}-{number}", site, load.deadline_s), each, key)
                 if self._events and site == DIRECT:
                     self._events.announce(key)
-                await asyncio.sleep(rng.expovariate(1) * load.think_ms / 1000 * (3 if site == DIRECT else 1))
+                await pause(load, rng.expovariate(1) * load.think_ms / 1000 * (3 if site == DIRECT else 1))
 
         busy = [SITES[0]] * load.clients_per_node * len(self._cluster.nodes)
         await together(itertools.starmap(client, enumerate((DIRECT, SITES[1], SITES[1], *busy))))

@@ -13,6 +13,8 @@ from tracegen.amberio.scenarios.scenario import LoadShape
 from tracegen.core.workload import LoadPhase
 
 BACKLOG_MAX: Final = 1000
+STAGGER_S: Final = 0.01
+"""The mean delay of a client in lockstep. It is about as long as an operation, so operations overlap in every way."""
 
 
 @dataclass(frozen=True)
@@ -101,6 +103,16 @@ Pace = Callable[[Intention], Awaitable[None]]
 async def think(intention: Intention) -> None:
     """Sleep for an operation's think time. This paces a closed loop, in which a client pauses after each response."""
     await asyncio.sleep(intention.think_s)
+
+
+async def pause(load: LoadShape, think_s: float) -> None:
+    """Wait until a client's next operation, for which it has drawn the think time `think_s`.
+
+    In lockstep, the wait lasts until the next multiple of the mean think time, and `think_s` only staggers the clients.
+    """
+    if load.loop == "lockstep" and (period_s := load.think_ms / 1000):
+        think_s = -asyncio.get_running_loop().time() % period_s + STAGGER_S * think_s / period_s
+    await asyncio.sleep(think_s)
 
 
 def as_listed(phase: LoadPhase) -> Pace:
