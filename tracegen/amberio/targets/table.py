@@ -80,6 +80,8 @@ PROFILES: Final[Mapping[str, SimTarget]] = {
     "erasure": SimTarget("faults with erasure codes, and their conversion", generator=extensions.erasure),
     "glitches": SimTarget("faults, and late or failed calls at rare places", generator=extensions.glitches),
     "rolling": SimTarget("nodes fail in turn, with no time to catch up", generator=extensions.rolling_outages),
+    "damage": SimTarget("a node loses or corrupts data, and must repair it", generator=extensions.damage),
+    "disks": SimTarget("faults of one node that has an erasure code over its disks", generator=extensions.coded_disks),
     "lookups": SimTarget("faults, while registers are evicted and looked up again", generator=extensions.lookups),
     "cache": SimTarget("two shared buckets and a foreign writer, under faults", generator=extensions.shared_buckets),
 }

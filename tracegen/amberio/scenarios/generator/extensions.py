@@ -1,7 +1,7 @@
 """The generators of the simulator's cluster targets (`targets/table.py`): each maps a seed to a scenario. Pure."""
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache
 from itertools import count
@@ -9,7 +9,14 @@ from typing import Final
 
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.codes import shape_of
-from tracegen.amberio.scenarios.generator.base import QUIET_S, RESPONSE_MS, draw, draw_origin_fault
+from tracegen.amberio.scenarios.generator.base import (
+    QUIET_S,
+    RESPONSE_MS,
+    are_independent,
+    draw,
+    draw_fault,
+    draw_origin_fault,
+)
 from tracegen.amberio.scenarios.scenario import (
     NO_ORIGIN,
     AmberioScenario,
@@ -25,12 +32,19 @@ from tracegen.backends.origin_flaws import FLAWS
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import LOSES_COPIES, ORIGIN_NEMESES
 
+REDRAW_STRIDE: Final = 1_000_000
+"""The amount added to a seed to draw another scenario, when the seed's own scenario is unsuitable."""
+
+
+def _draw_until(seed: int, is_suitable: Callable[[AmberioScenario], bool]) -> AmberioScenario:
+    scenario = next(filter(is_suitable, (draw(seed + turn * REDRAW_STRIDE) for turn in count())))
+    return replace(scenario, name=f"swarm-{seed}", description=f"What seed {seed} draws.", seed=seed)
+
+
 # -- changes of membership
 # A change follows the last one sooner or later than a move takes, so some moves finish and some are abandoned. There is
 # always a quorum to come back to: a node is declared dead, or the factor changed, only in runs that lose no copies.
 
-REDRAW_STRIDE: Final = 1_000_000
-"""The amount added to a seed to draw another scenario, when the seed's own scenario is unsuitable."""
 BRIEF_S: Final = 3.0
 BRIEF_LONGER_S: Final = 1.0
 LONGER_S: Final = 4.0
@@ -70,9 +84,7 @@ def brief(seed: int) -> AmberioScenario:
     It costs about half as much as a scenario from `membership`, and a larger share of its operations and faults overlap
     the move of a slot.
     """
-    drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
-    scenario = next(each for each in drawn if _is_small(each))
-    scenario = replace(scenario, name=f"swarm-{seed}", description=f"What seed {seed} draws.", seed=seed)
+    scenario = _draw_until(seed, _is_small)
     return _with_operators(random.Random(f"{seed}/swarm/changes"), scenario, scenario.cluster.nodes + 1, BRIEF_LONGER_S)
 
 
@@ -239,8 +251,7 @@ def rolling_outages(seed: int) -> AmberioScenario:
     keys. Faults at independent times seldom produce this state. The cluster always tolerates the loss of one node.
     """
     rng = random.Random(f"{seed}/swarm/rolling")
-    drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
-    scenario = next(each for each in drawn if each.cluster.min_write_replicas < each.cluster.factor)
+    scenario = _draw_until(seed, lambda each: each.cluster.min_write_replicas < each.cluster.factor)
     nodes = rng.sample(scenario.cluster.node_ids, 3)
     turn_s = (scenario.duration_s - QUIET_S) / len(nodes)
     for_s = round(turn_s - rng.choice(OUTAGE_GAPS_S), 3)
@@ -249,12 +260,58 @@ def rolling_outages(seed: int) -> AmberioScenario:
     )
     return replace(
         scenario,
-        name=f"swarm-{seed}",
-        description=f"What seed {seed} draws.",
-        seed=seed,
         workload=replace(scenario.workload, keys=rng.randint(*ROLLING_KEYS), hot_keys=0, hot_share=0.0),
         faults=(*outages, *(fault for fault in scenario.faults if fault.nemesis in ORIGIN_NEMESES)),
     )
+
+
+# -- damage
+
+DAMAGES: Final = ("bit_rot", "bad_sectors", "disk_lost", "corrupt_rows", "corrupt_rows")
+TABLES: Final = ("registers", "registers", "registers_root", "events", "log")
+CODED_SHARE: Final = 0.35
+
+
+def damage(seed: int) -> AmberioScenario:
+    """Return a random scenario in which one node loses or corrupts data, and scrubbing and healing must repair it.
+
+    The damage comes late and there are many keys, because clients would otherwise overwrite it before a node noticed.
+    """
+    rng = random.Random(f"{seed}/swarm/damage")
+    scenario = _draw_until(seed, _repairs_from_peers)
+    shape = replace(scenario.cluster, heal_every_s=1.0, parts_grace_s=1.0)
+    at_s = round(rng.uniform(0.5, 1) * (scenario.duration_s - 2 * QUIET_S), 2)
+    fault = FaultSpec(rng.choice(DAMAGES), at_s, QUIET_S, target=rng.choice(shape.node_ids))
+    if fault.nemesis == "corrupt_rows":
+        fault = replace(fault, table=rng.choice(TABLES))
+    others = [each for each in scenario.faults if are_independent(each, fault)]
+    load = replace(scenario.workload, keys=rng.randint(*ROLLING_KEYS), sizes=SIZES)
+    scenario = replace(scenario, cluster=shape, workload=load, faults=(*others[:1], fault))
+    return with_a_code(seed, scenario) if rng.random() < CODED_SHARE else scenario
+
+
+def _repairs_from_peers(scenario: AmberioScenario) -> bool:
+    """Return whether a cluster can spare a replica, scrubs during the run, and has no origin to fall back on."""
+    shape = scenario.cluster
+    return shape.min_write_replicas < shape.factor and shape.parts_grace_s > 0 and not scenario.origin.is_there
+
+
+# -- erasure codes over the disks of one node
+
+DISKS_OF_CODES: Final = (("rs 2+1", 3), ("rs 2+1", 4), ("rs 2+2", 4), ("rs 4+2", 3), ("replication 2", 2))
+OF_DISKS: Final = ("kill", "power_cut", "power_cut", "disk_full", "disk_error", "slow_disk")
+"""The faults that one node must survive. Bit rot is not among them, because it spreads to all disks of its node."""
+
+
+def coded_disks(seed: int) -> AmberioScenario:
+    """Return a random scenario of a single node that mirrors its database, and spreads shards over its disks."""
+    rng = random.Random(f"{seed}/swarm/coded disks")
+    scenario = _draw_until(seed, lambda each: each.cluster.nodes == 1 and not each.origin.is_there)
+    code, disks = rng.choice(DISKS_OF_CODES)
+    grace_s = scenario.cluster.parts_grace_s and 1.0
+    shape = replace(scenario.cluster, code=code, disks_per_node=disks, heal_every_s=1.0, parts_grace_s=grace_s)
+    fault = draw_fault(rng, shape, rng.choice(OF_DISKS), scenario.duration_s)
+    return replace(scenario, cluster=shape, workload=replace(scenario.workload, sizes=SIZES), faults=(fault,))
 
 
 # -- lookups
