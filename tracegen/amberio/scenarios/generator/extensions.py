@@ -269,6 +269,8 @@ def rolling_outages(seed: int) -> AmberioScenario:
 
 DAMAGES: Final = ("bit_rot", "bad_sectors", "disk_lost", "corrupt_rows", "corrupt_rows")
 TABLES: Final = ("registers", "registers", "registers_root", "events", "log")
+DAMAGE_AT: Final = (0.6, 0.85, 0.98)
+"""The choices for the share of the load that precedes the damage."""
 CODED_SHARE: Final = 0.35
 
 
@@ -280,12 +282,12 @@ def damage(seed: int) -> AmberioScenario:
     rng = random.Random(f"{seed}/swarm/damage")
     scenario = _draw_until(seed, _repairs_from_peers)
     shape = replace(scenario.cluster, heal_every_s=1.0, parts_grace_s=1.0)
-    at_s = round(rng.uniform(0.5, 1) * (scenario.duration_s - 2 * QUIET_S), 2)
+    at_s = round(rng.choice(DAMAGE_AT) * (scenario.duration_s - QUIET_S), 2)
     fault = FaultSpec(rng.choice(DAMAGES), at_s, QUIET_S, target=rng.choice(shape.node_ids))
     if fault.nemesis == "corrupt_rows":
         fault = replace(fault, table=rng.choice(TABLES))
     others = [each for each in scenario.faults if are_independent(each, fault)]
-    load = replace(scenario.workload, keys=rng.randint(*ROLLING_KEYS), sizes=SIZES)
+    load = replace(scenario.workload, keys=rng.randint(*ROLLING_KEYS), hot_share=0.0, sizes=SIZES)
     scenario = replace(scenario, cluster=shape, workload=load, faults=(*others[:1], fault))
     return with_a_code(seed, scenario) if rng.random() < CODED_SHARE else scenario
 
