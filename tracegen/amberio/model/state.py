@@ -169,15 +169,26 @@ class Conflict(NamedTuple):
 class ExclusiveOrigin(Mutable):
     """The state of a bucket's exclusive origin: external storage to which only this cluster should write.
 
-    `is_shipped` says for each key whether the origin must have its current version, or its deletion, by now.
+    `rules` maps key prefixes to the modes that they have in place of `mode`. `is_shipped` says for each key whether the
+    origin must have its current version, or its deletion, by now.
     """
 
     url: str
     mode: str
+    rules: Mapping[str, str] = field(default_factory=dict)
     is_shipped: dict[str, bool] = field(default_factory=dict)
     conflict: Conflict | None = None
     unread: Conflict | None = None
     """Another writer's object that the cluster serves, but no client has read yet. Overwriting it is a conflict."""
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether some keys have the mode `none`, and so may never reach the origin."""
+        return "none" in (self.mode, *self.rules.values())
+
+    def mode_of(self, key: str) -> str:
+        """Return the mode of a key: that of the rule with the longest matching prefix, or else `mode`."""
+        return self.rules.get(max(filter(key.startswith, self.rules), key=len, default=""), self.mode)
 
 
 @dataclass

@@ -35,7 +35,8 @@ def report(request: Request, bucket: Bucket, key: str, event: str, version: Vers
         is_acknowledged = not event.startswith("Lifecycle") and "attempt" not in request.attempt
         may_stay = (bucket.find(key) or version).is_imported and not event.startswith("ObjectCreated")
         was_shipped = origin.is_shipped.get(key, False)  # not every change of an imported object is shipped
-        origin.is_shipped[key] = origin.mode == "write_through" and is_acknowledged and (was_shipped or not may_stay)
+        is_written_through = origin.mode_of(key) == "write_through" and is_acknowledged
+        origin.is_shipped[key] = is_written_through and (was_shipped or not may_stay)
     for subscription in subscriptions(bucket):
         rules = subscription.get("Filter", {}).get("Key", {}).get("FilterRules", ())
         fits = all((key.startswith if each["Name"] == "prefix" else key.endswith)(each["Value"]) for each in rules)

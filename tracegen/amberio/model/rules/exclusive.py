@@ -38,7 +38,7 @@ def attach(request: Request) -> None:
     """
     bucket = administered_bucket(request)
     request.check(not bucket.exclusive, "it is attached")
-    bucket.exclusive = ExclusiveOrigin(request["url"], request["mode"])
+    bucket.exclusive = ExclusiveOrigin(request["url"], request["mode"], _rules_in(request))
     bucket.generations.clear()
     for put in request["existing"] or ():
         request.check(put["Key"] not in bucket.objects, "that would be a conflict")
@@ -50,23 +50,27 @@ def attach(request: Request) -> None:
 @rule("operator:ChangeExclusive")
 def change(request: Request) -> None:
     _, origin = _attached(request)
-    origin.mode = request["mode"] or origin.mode
+    was_partial, origin.mode = origin.is_partial, request["mode"] or origin.mode
+    if request["rules"] is not None:
+        origin.rules = _rules_in(request)
     if request["url"]:
+        request.check(not (was_partial or origin.is_partial), "a move is refused with the mode none")
         origin.url, origin.is_shipped = request["url"], dict.fromkeys(origin.is_shipped, False)
 
 
 @rule("operator:FlushExclusive")
 def flush(request: Request) -> None:
     bucket, origin = _attached(request)
-    origin.is_shipped = dict.fromkeys([*origin.is_shipped, *bucket.objects], True)
+    origin.is_shipped |= {key: True for key in (*origin.is_shipped, *bucket.objects) if origin.mode_of(key) != "none"}
 
 
 @rule("operator:DetachExclusive")
 def detach(request: Request) -> None:
-    bucket, _ = _attached(request)
+    bucket, origin = _attached(request)
     bucket.exclusive = None
     if request["objects"] == "leave":
-        request.check({"object-lock", "quota"}.isdisjoint(bucket.settings), "the model does not say what is left")
+        is_predictable = {"object-lock", "quota"}.isdisjoint(bucket.settings) and not origin.is_partial
+        request.check(is_predictable, "the model does not say what is left")
         bucket.objects = {key: own for key, own in bucket.objects.items() if not _is_plain(own)}
 
 
@@ -103,7 +107,8 @@ def write_at_origin(request: Request) -> None:
 
     The state is changed not by this rule, but by the steps that `steps_of_conflict` yields.
     """
-    bucket, _ = _attached(request)
+    bucket, origin = _attached(request)
+    request.check(origin.mode_of(request["Key"]) != "none", "the key may never be shipped")
     rules = {"quota", "lifecycle", "notification", "replication", "object-lock"}
     request.check(rules.isdisjoint(bucket.settings), "it has rules")
     if not bucket.current(request["Key"]):
@@ -199,7 +204,7 @@ def write_ours(request: Request) -> Any:
         request.may_fail(CONFLICT)  # a delete that finds a tombstone ships it again
         return response
     origin.conflict = origin.conflict._replace(is_written=True) if origin.conflict.theirs else None
-    return Reply(error=CONFLICT) if origin.conflict and origin.mode == "write_through" else response
+    return Reply(error=CONFLICT) if origin.conflict and origin.mode_of(request["Key"]) == "write_through" else response
 
 
 @rule("conflict:PutObjectTagging", is_idempotent=True)
@@ -214,7 +219,7 @@ def tag_ours(request: Request) -> Any:
     if conflict and before == bucket.current(request["Key"]):  # the same tags need not be shipped
         request.may_fail(CONFLICT)
         return response
-    if conflict and origin.mode == "write_through" and (conflict.theirs or conflict.is_missed):
+    if conflict and origin.mode_of(conflict.key) == "write_through" and (conflict.theirs or conflict.is_missed):
         return Reply(error=CONFLICT if conflict.theirs else MISSING)
     return response
 
@@ -288,6 +293,10 @@ def _foreign(put: Request) -> Version:
     if starts := put["part_starts"]:  # The cluster imports the ETag, but not the boundaries of the parts.
         return replace(version, etag=uploads.multipart_etag(uploads.split(version.body, starts)))
     return replace(version, etag=versions.etag_of(put, version, version.body))
+
+
+def _rules_in(request: Request) -> dict[str, str]:
+    return {each["prefix"]: each["mode"] for each in request["rules"] or ()}
 
 
 def _attached(request: Request) -> tuple[Bucket, ExclusiveOrigin]:

@@ -7,7 +7,7 @@ from tracegen.amberio.model.patterns import ANY, Including, OneOf, Satisfying
 from tracegen.amberio.model.principals import authorize_admin, principal_of
 from tracegen.amberio.model.request import INVALID, Request, read, rule
 from tracegen.amberio.model.rules.limits import administered_bucket
-from tracegen.amberio.model.state import REGION, Attachment, Bucket, State
+from tracegen.amberio.model.state import REGION, Attachment, Bucket, ExclusiveOrigin, State
 from tracegen.amberio.model.steps import Document, Step
 
 CONFLICT: Final = "409 AttachmentConflict"
@@ -56,9 +56,9 @@ def list_origins(request: Request) -> list[object]:
     authorize_admin(request)
     default: list[object] = [Including({"bucket": "*"})] if "archive" in request.state.features else []
     return default + [
-        _shown(name, each.origin) if each.origin else Including({"bucket": name})
+        _shown(name, origin) if isinstance(origin, Attachment) else _shown_exclusive(name, origin)
         for name, each in sorted(request.state.buckets.items())
-        if each.origin or each.exclusive
+        if (origin := each.origin or each.exclusive)
     ]
 
 
@@ -201,9 +201,14 @@ def _shown(name: str, origin: Attachment) -> Document:
     return {"bucket": name, "origin": fields}
 
 
+def _shown_exclusive(name: str, origin: ExclusiveOrigin) -> Document:
+    rules = [{"prefix": prefix, "mode": mode} for prefix, mode in origin.rules.items()]
+    return {"bucket": name, "origin": Including({"mode": origin.mode, "rules": rules})}
+
+
 def read_back(state: State) -> Iterator[Step]:
-    """Yield a read of the list of attached origins, if the run has the feature `origins`."""
-    if "origins" in state.features:
+    """Yield a read of the list of attached origins, if the run attaches any."""
+    if {"origins", "exclusive_origins"} & state.features:
         yield read("admin:ListOrigins")
 
 

@@ -91,6 +91,8 @@ def lose_site(request: Request) -> None:
     request.require("site_loss" in state.features, "the cluster is not set up for it")
     request.require(has_archive or any(each.exclusive for each in state.buckets.values()), "there is no checkpoint")
     request.require(has_archive or not state.lake.warehouse, "the model does not say what is left of tables")
+    is_partial = any(each.exclusive and each.exclusive.is_partial for each in state.buckets.values())
+    request.require(not is_partial, "the model does not say which keys of the mode none were shipped")
     request.require(not state.outbox, "these deliveries would be lost")
     if request["nodes"]:
         request.require("resizing" in state.features, "there are no other machines")
@@ -124,10 +126,11 @@ def is_interruptible(state: State, write: Step) -> bool:
 def survives_once_acknowledged(state: State, write: Step) -> bool:
     """Return whether an acknowledged write must survive the immediate loss of all the cluster's disks.
 
-    It must if its bucket's origin is in the mode `write_through`. The write must satisfy `is_interruptible`.
+    It must if its key, or for a setting its bucket's origin, has the mode `write_through`. The write must satisfy
+    `is_interruptible`.
     """
     origin = state.buckets[write.parameters["Bucket"]].exclusive
-    return (origin.mode if origin else state.origin_mode) == "write_through"
+    return (origin.mode_of(write.parameters.get("Key", "")) if origin else state.origin_mode) == "write_through"
 
 
 def members_after(state: State, count: int | None) -> tuple[str, ...]:

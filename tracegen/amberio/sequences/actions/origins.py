@@ -12,18 +12,21 @@ from tracegen.amberio.sequences.actions.operator import ModelOperator
 from tracegen.amberio.sequences.actions.recovery import EVICTED_S
 
 
-async def attach(operator: ModelOperator, bucket: str, url: str, mode: str, existing: Sequence[Document] = ()) -> None:
+async def attach(
+    operator: ModelOperator, bucket: str, url: str, existing: Sequence[Document] = (), **settings: object
+) -> None:
     """Attach a bucket to an exclusive origin at `url`, without waiting for the transfer of its objects.
 
-    `existing` has the PutObject parameters of objects to put at the origin beforehand.
+    `existing` has the PutObject parameters of objects to put at the origin beforehand. `settings` are further
+    fields of AttachOrigin, such as `mode`.
     """
     for put in existing:
         await operator.call("cloud:PutObject", Bucket=url, **put)
-    await operator.attach(bucket, url, mode=mode, **ORIGIN_KEY)
+    await operator.attach(bucket, url, **settings, **ORIGIN_KEY)
 
 
 async def change(operator: ModelOperator, bucket: str, **settings: object) -> None:
-    """Change the `mode` or `ttl_s` of a bucket's exclusive origin, or begin to move the bucket to a new `url`."""
+    """Change the settings of a bucket's exclusive origin, or begin to move the bucket to a new `url`."""
     await operator.change_origin(bucket, **settings, **ORIGIN_KEY)
 
 
@@ -62,7 +65,7 @@ async def detach(operator: ModelOperator, bucket: str, objects: str = "fetch") -
     """
     await operator.await_transfer(bucket)
     await operator.detach(bucket, objects)
-    if origin := operator.state.buckets[bucket].exclusive:
+    if (origin := operator.state.buckets[bucket].exclusive) and not origin.is_partial:
         await _check_bodies(operator, bucket, origin.url)
 
 
@@ -74,7 +77,7 @@ async def cycle_origin(operator: ModelOperator, bucket: str, prefix: str, modes:
     """
     for number, mode in enumerate(modes):
         url = f"s3://sites/{prefix}/{number}/"
-        await (change(operator, bucket, url=url, mode=mode) if number else attach(operator, bucket, url, mode))
+        await (change(operator, bucket, url=url, mode=mode) if number else attach(operator, bucket, url, mode=mode))
         await operator.await_transfer(bucket)
         await _check_bodies(operator, bucket, url)
         await flush(operator, bucket)

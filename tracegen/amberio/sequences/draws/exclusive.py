@@ -6,12 +6,13 @@ Clients' requests to such a bucket are drawn as for any other bucket.
 from dataclasses import replace
 from typing import Any, Final
 
+from tracegen.amberio.model.rules.origins import SHORT_TTL_S
 from tracegen.amberio.model.state import PART_BYTES_MIN, Bucket
 from tracegen.amberio.model.steps import ROOT, Content, Document, Step
 from tracegen.amberio.sequences.draws import objects
 from tracegen.amberio.sequences.draws.draw import BUCKETS, DRAWS, LISTED_KEYS, Draw, Prerequisite, draws, without_none
 
-MODES: Final = ("write_through", "write_back")
+MODES: Final = (*5 * ("write_through", "write_back"), "none")
 _IN_CONFLICTS: Final = (*3 * ("GetObject", "PutObject"), *2 * ("DeleteObject",), "HeadObject", "PutObjectTagging")
 _UNIQUE_BYTES_MIN: Final = 5
 """The minimum size of another writer's body, which keeps it unique. Identical bytes would go unnoticed."""
@@ -27,12 +28,12 @@ def attach(draw: Draw) -> Document:
     if draw.uses("long_lists", 0.7):
         keys |= {key for key in LISTED_KEYS if key not in bucket.objects and draw.maybe()}
     existing = [{"Key": key, **_sent(draw, draw.content()), **_properties(draw, bucket)} for key in sorted(keys)]
-    return {"bucket": bucket.name, "url": _new_url(draw), "mode": draw.pick(*MODES), "existing": existing}
+    return {"bucket": bucket.name, "url": _new_url(draw), **_settings(draw), "existing": existing}
 
 
 @draws("operator:ChangeExclusive", weight=2, feature="exclusive_origins")
 def change(draw: Draw) -> Document:
-    return {"bucket": _bucket(draw).name, "url": draw.sometimes(_new_url(draw), share=0.7), "mode": draw.pick(*MODES)}
+    return {"bucket": _bucket(draw).name, "url": draw.sometimes(_new_url(draw), share=0.7), **_settings(draw)}
 
 
 @draws("operator:FlushExclusive", weight=5, feature="exclusive_origins")
@@ -55,6 +56,17 @@ def write_at_origin(draw: Draw) -> Document:
         "ours": [_request(of_key, name) for name in draw.rng.choices(_IN_CONFLICTS, k=draw.pick(0, 1, 2, 3))],
         "keeps_ours": draw.maybe(),
         "blind": draw.sometimes({"Body": draw.content()}, share=0.5),
+    }
+
+
+def _settings(draw: Draw) -> dict[str, Any]:
+    """Draw the settings of an exclusive origin. The prefixes of rules are often nested, and come in any order."""
+    prefixes = draw.rng.sample(("a", "a/", "a/b", "b"), draw.pick(0, 2, 3, 3))
+    return {
+        "mode": draw.pick(*MODES),
+        "rules": draw.sometimes([{"prefix": each, "mode": draw.pick(*MODES)} for each in prefixes], share=0.6),
+        "ttl_s": draw.sometimes(0, SHORT_TTL_S),
+        "sse": draw.sometimes("none", "AES256", "aws:kms"),
     }
 
 
