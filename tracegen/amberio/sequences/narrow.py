@@ -23,7 +23,10 @@ STEPS: Final = 80
 CLUSTER_STEPS: Final = 50
 COSTLY_STEPS_MAX: Final = 3
 """The number of operator actions and faults in a run. Each costs as much as dozens of requests."""
-CHEAP_ACTIONS: Final = ("operator:PassDays", "operator:SwitchTargets", "operator:AwaitTtl", "operator:AwaitCollection")
+CHEAP_ACTIONS: Final = (
+    *("operator:PassDays", "operator:SwitchTargets", "operator:AwaitTtl", "operator:AwaitCollection"),
+    "operator:ManageExclusive",
+)
 """The operator actions that are drawn like requests."""
 FAULT_KINDS_MAX: Final = 2
 BACKGROUND: Final = {

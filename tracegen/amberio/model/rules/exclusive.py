@@ -64,6 +64,18 @@ def flush(request: Request) -> None:
     origin.is_shipped |= {key: True for key in (*origin.is_shipped, *bucket.objects) if origin.mode_of(key) != "none"}
 
 
+@rule("operator:ManageExclusive")
+def manage(request: Request) -> None:
+    """Model an admin operation that moves bodies between the cluster and the origin. Clients must not notice it."""
+    bucket, origin = _attached(request)
+    if key := request["key"]:
+        request.require(bucket.current(key), "there is no such object")
+        if request["command"] == "ShipToOrigin":
+            origin.is_shipped[key] = True
+        else:
+            request.check(not any(each.is_foreign for each in bucket.objects[key]), "the origin keeps foreign objects")
+
+
 @rule("operator:DetachExclusive")
 def detach(request: Request) -> None:
     bucket, origin = _attached(request)

@@ -58,6 +58,12 @@ async def flush(operator: ModelOperator, bucket: str, finalizes: bool = False, t
         await operator.call(f"admin:{then}", bucket=bucket)
 
 
+async def manage(operator: ModelOperator, bucket: str, command: str, key: str = "", **options: object) -> None:
+    """Call the admin operation `command`, such as EvictCache, on an exclusive bucket or on one of its keys."""
+    subject = {"path": f"{bucket}/{key}"} if key else {"bucket": bucket}
+    await operator.call(f"admin:{command}", **subject, **options)
+
+
 async def detach(operator: ModelOperator, bucket: str, objects: str = "fetch") -> None:
     """Detach a bucket from its exclusive origin, and check that the origin has all its current objects.
 

@@ -30,6 +30,7 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AttachExclusive": origins.attach,
     "ChangeExclusive": origins.change,
     "FlushExclusive": origins.flush,
+    "ManageExclusive": origins.manage,
     "DetachExclusive": origins.detach,
     "PutDuringOutage": recovery.put_during_outage,
     "LoseSite": site.lose_site,
@@ -76,7 +77,7 @@ ALWAYS_ONLINE: Final = ("ExchangeDisk",)
 EXTERNAL: Final = ("SwitchTargets",)
 """The actions that change nothing in a cluster, which is therefore not read back after them."""
 
-LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "LoseSite")
+LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "ManageExclusive", "LoseSite")
 """The actions after which only the origins are read back, and not the whole cluster.
 
 This lets the next steps encounter transfers in progress, and objects that are not cached.

@@ -41,6 +41,17 @@ def flush(draw: Draw) -> Document:
     return {"bucket": _bucket(draw).name, "finalizes": draw.maybe(0.8), "then": _steering(draw)}
 
 
+@draws("operator:ManageExclusive", weight=8, feature="exclusive_origins")
+def manage(draw: Draw) -> Document:
+    bucket = _bucket(draw)
+    if draw.maybe(0.25):
+        command = draw.pick("ShipToOrigin", "RestoreFromOrigin")
+        return {"bucket": bucket.name, "command": command, "key": draw.key(bucket)}
+    command = draw.pick(*4 * ["EvictCache"], "InvalidateCache", "WarmCache", "PinCache")
+    is_pinned = draw.maybe() if command == "PinCache" else None
+    return {"bucket": bucket.name, "command": command, "prefix": draw.sometimes("a", "a/", "b"), "is_pinned": is_pinned}
+
+
 @draws("operator:DetachExclusive", weight=1.5, feature="exclusive_origins")
 def detach(draw: Draw) -> Document:
     return {"bucket": _bucket(draw).name, "objects": draw.pick("fetch", "leave")}
