@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from enum import Flag, auto
 from typing import Any, Final, NamedTuple
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.amberio.cluster.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S, Sections, merged
 from tracegen.amberio.cluster.sim.small_limits import draw_short_heads, draw_small
 from tracegen.amberio.model.identities import ISSUERS
@@ -267,6 +268,12 @@ FEATURES: Final[Mapping[str, Feature]] = {
         prepare=("operator:AttachExclusive",),
     ),
     "origin_faults": Feature(ORIGIN, needs=("exclusive_origins",), excludes=("origins",)),
+    "origin_outages": Feature(
+        ORIGIN | CACHE,
+        # With a small value, the index cannot order concurrent responses, and forgets their keys.
+        sections={"advanced": {"cache_generations_max": ADVANCED_DEFAULTS.cache_generations_max}},
+        wants=("origins", "exclusive_origins"),
+    ),
     # the origin's clock does not pass days, so its locks would outlast the cluster's
     "native_versions": Feature(
         OBJECTS | ORIGIN, 0.9, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")

@@ -2,6 +2,7 @@
 
 import zlib
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from itertools import count
 from typing import Any
@@ -11,6 +12,7 @@ from tracegen.amberio.cluster.client.retrying import RETRY_FOR_S, retried
 from tracegen.amberio.cluster.client.sender import Unavailable, key_of
 from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.model.oracle import Mismatch, Observation
+from tracegen.amberio.model.outages import Availability
 from tracegen.amberio.model.patterns import Learned, Satisfying
 from tracegen.amberio.model.request import is_read
 from tracegen.amberio.model.state import State
@@ -48,8 +50,9 @@ class Requests:
     async def execute(self, step: Step, state: State, node: str = "", invocation: int = 0) -> Observation:
         """Send a step, retry it until the response is definite, and return that response, which may be an error.
 
-        Two parameters are not sent, but slow the step down. `Pauses` lists the seconds between the pages of a list.
-        `Stalls` delays the server during the first attempt; see `Deployment.stalling`.
+        Three parameters are not sent. `Pauses` lists the seconds between the pages of a list. `Stalls` delays the
+        server during the first attempt; see `Deployment.stalling`. `Outage` makes the origin unreachable during the
+        first attempt, and is the `Availability` that the server promises for that case.
 
         Args:
             state: The model's state, which supplies the cluster's members and the values of `Chosen` placeholders.
@@ -58,12 +61,12 @@ class Requests:
 
         Raises:
             NotLearned: The step needs a value that no response has shown.
-            Mismatch: The cluster stayed unavailable for `RETRY_FOR_S`.
+            Mismatch: The cluster stayed unavailable for `RETRY_FOR_S`, or did not behave as `Outage` says.
         """
         parameters, key = self._resolved(dict(step.parameters), state.learned), self._key(step.caller, state.learned)
         invocation, deployment = invocation or next(self._invocations), self._deployment
         pauses_s, stalls = iter(parameters.pop("Pauses", ())), parameters.pop("Stalls", {})
-        unknown, attempts = 0, count()
+        unknown, attempts, promise = 0, count(), parameters.pop("Outage", None)
         self.counts["operations"] += 1
 
         async def attempt() -> Reply:
@@ -93,7 +96,7 @@ class Requests:
             return reply
 
         try:
-            reply = await retried(attempt)
+            reply = (promise and await self._in_outage(step, promise, attempt)) or await retried(attempt)
             if step.is_repeated and not unknown:
                 unknown = 1
                 reply = await retried(attempt)
@@ -101,6 +104,21 @@ class Requests:
             raise Mismatch(step, f"the cluster is unavailable for {RETRY_FOR_S:g} s: {error}") from None
         self.observed.append(Observation(step, reply, unknown, invocation))
         return self.observed[-1]
+
+    async def _in_outage(
+        self, step: Step, promise: Availability, attempt: Callable[[], Awaitable[Reply]]
+    ) -> Reply | None:
+        """Make one attempt while the origin is unreachable, and return its response, or None if it is refused."""
+        try:
+            with self._deployment.without_cloud():
+                reply = await attempt()
+        except Unavailable as error:
+            if promise == "served":
+                raise Mismatch(step, f"the result in an outage is {error}; predicted: a response") from None
+            return None
+        if promise == "refused":
+            raise Mismatch(step, f"the result in an outage is {reply.error or 'success'}; predicted: 503")
+        return reply
 
     def _record(self, step: Step, node: str, invoke_us: int, outcome: Outcome, error: str) -> None:
         """Record one attempt of a step in the history, for the report's timeline."""

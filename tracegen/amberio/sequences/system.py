@@ -45,6 +45,7 @@ _SIMULATED: Final = (
     "log_follower",
     "origins",
     "exclusive_origins",
+    "origin_outages",
     "resizing",
     "returning_site",
     "disk_changes",

@@ -147,6 +147,10 @@ class Deployment(ABC):
         """Send a request directly to the simulated S3 origin, with the origin's access key, and return the response."""
         raise NotImplementedError("only the simulator has a cloud")
 
+    def without_cloud(self) -> AbstractContextManager[None]:
+        """Return a context in which the simulated S3 origin refuses the nodes' connections."""
+        raise NotImplementedError("only the simulator has a cloud")
+
     def unplug_disk(self, node: str, path: str) -> None:
         """Make all operations fail on the disk of a node's data directory `path`. Only the simulator supports this."""
         raise NotImplementedError("only the simulator can exchange single disks")

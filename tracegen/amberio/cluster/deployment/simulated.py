@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -135,6 +135,10 @@ class SimDeployment(Deployment):
     async def send_to_origin(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
         assert self.cloud is not None
         return await self.cloud.send(method, target, headers, body)
+
+    def without_cloud(self) -> AbstractContextManager[None]:
+        assert self.cloud is not None
+        return self.cloud.unreachable()
 
     async def follower_headers(self) -> Mapping[str, str]:
         has_follower = self.sections[self.cluster.nodes[0]].get("log", {}).get("followers")

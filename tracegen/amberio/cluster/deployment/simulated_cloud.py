@@ -4,7 +4,8 @@ import asyncio
 import contextvars
 import random
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
@@ -18,7 +19,7 @@ from tracegen.amberio.cluster.sim.transport import DEFAULT_ENDPOINT, SimTranspor
 from tracegen.amberio.model.rules.origins import ORIGIN_KEY
 from tracegen.amberio.model.state import LOCATIONS
 from tracegen.amberio.model.steps import ROOT
-from tracegen.core.cluster import Response
+from tracegen.core.cluster import OriginRoute, Response
 
 NODE: Final = "n1"
 SECTIONS: Final = {"s3": {"domains": ["s3.us-east-1.amazonaws.com"]}}
@@ -46,6 +47,7 @@ class SimCloud:
         self._of_buckets = {"x-amz-bucket-object-lock-enabled": "true"} if has_versions else {}
         self.has_short_pages = False
         self._started: asyncio.Future[None] | None = None
+        self._routes: list[OriginRoute] = []
         keys = (Credential(Identity(key, ROOT, True), secret) for key, secret in _SECRETS.items())
         cluster.sim_node(NODE).access_keys = Credentials(keys)
 
@@ -56,10 +58,22 @@ class SimCloud:
         """
         routes = edge.sim_bucket if edge.has_origin_faults else SimBucket(edge.loop, rng, edge.nodes)
         routes.responses = edge.sim_bucket.responses
+        self._routes = [routes.route(node) for node in edge.nodes]
         for node in edge.nodes:
             transport = edge.transports[node] = _Routes(routes, node, rng, SimTransport(edge.sim_bucket, node, rng))
             transport.serve = partial(self._serve, edge)
             edge.sim_node(node).open_transport = transport.open
+
+    @contextmanager
+    def unreachable(self) -> Iterator[None]:
+        """Refuse the connections of all nodes of the connected cluster for the duration of the `with` block."""
+        for route in self._routes:
+            route.faults.outage = "refuses"
+        try:
+            yield
+        finally:
+            for route in self._routes:
+                route.faults.outage = None
 
     async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
         """Send a request with the origin's key directly to this service, as a client outside the cluster would."""

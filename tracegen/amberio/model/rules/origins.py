@@ -126,6 +126,17 @@ def await_ttl(request: Request) -> None:
                 state.expired[path], state.outdated[path] = state.expired.get(path, ()) + state.outdated[path], ()
 
 
+@rule("operator:CheckOutage")
+def check_outage(request: Request) -> None:
+    """Check that only an outage can make plain requests for a key fail. `steps_of_outage` changes the state."""
+    bucket, key = request.require(request.state.buckets.get(request["Bucket"]), "no such bucket"), request["Key"]
+    request.require(bucket.origin or bucket.exclusive, "it has no origin of its own")
+    request.check({"policy", "quota", "lifecycle"}.isdisjoint(bucket.settings) and is_offered(key), "it has rules")
+    request.check(not (bucket.origin and bucket.origin.settings["is_read_only"]), "it is read-only")
+    version = (request.state.cloud[bucket.origin.url] if bucket.origin else bucket).current(key)
+    request.check(not version or "SSECustomerKeyMD5" not in version.encryption, "it is never cached")
+
+
 @rule("operator:CycleOrigin")
 def cycle_origin(request: Request) -> None:
     """Model attaching a bucket to an exclusive origin, moving it, and detaching it again.

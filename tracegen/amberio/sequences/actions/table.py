@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
+from tracegen.amberio.model.outages import steps_of_outage
 from tracegen.amberio.model.rules.exclusive import steps_of_conflict
 from tracegen.amberio.model.rules.operator import steps_of_filling, steps_of_late_attempt, steps_of_recreation
 from tracegen.amberio.model.rules.origins import SHORT_TTL_S
@@ -88,6 +89,7 @@ UNOBTRUSIVE: Final = ("AwaitCollection", "FillBucket")
 
 SCRIPTS: Final = {
     "WriteAtOrigin": steps_of_conflict,
+    "CheckOutage": steps_of_outage,
     "RecreateBucket": steps_of_recreation,
     "FillBucket": steps_of_filling,
     "CheckLateAttempt": steps_of_late_attempt,

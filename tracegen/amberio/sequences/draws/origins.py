@@ -31,13 +31,19 @@ _OTHER_WRITERS_WEIGHTS: Final = {
     **dict.fromkeys(("PutObjectTagging", "CopyObject"), 1),
     **dict.fromkeys(("CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload"), 0.5),
 }
+_IN_OUTAGES: Final[tuple[tuple[str, Document], ...]] = (
+    *((name, {}) for name in (*2 * ("GetObject", "PutObject"), "HeadObject", "DeleteObject", "GetObjectTagging")),
+    *((name, {}) for name in ("ListObjectsV2", "ListObjectVersions")),
+    *((name, {"Extra": NO_CACHE}) for name in ("GetObject", "ListObjectsV2")),
+    ("ListObjectsV2", {"Delimiter": "/", "MaxKeys": 1}),
+)
 
 
 def _settings(draw: Draw) -> dict[str, Any]:
     return {
         "ttl_s": draw.sometimes(0, SHORT_TTL_S, SHORT_TTL_S, 3600, share=0.7),
         "is_read_only": draw.sometimes(True, False, False, False, share=0.5),
-        "serves_stale": draw.sometimes(True, False),
+        "serves_stale": draw.sometimes(True, True, False, share=0.7),
         "upload_bytes_per_s": draw.sometimes(0, 10**6),
         "download_bytes_per_s": draw.sometimes(0, 10**6),
         **draw.pick({}, {"credentials": "environment"}, *4 * [ORIGIN_KEY], ORIGIN_KEY | {"secret_access_key": "wrong"}),
@@ -67,6 +73,20 @@ def any_prefix(draw: Draw) -> dict[str, Any]:
 
 draws("admin:PinCache", feature="origins")(lambda draw: any_prefix(draw) | {"is_pinned": draw.sometimes(False)})
 draws("admin:ListOrigins", "operator:AwaitTtl", weight=0.7, feature="origins")(lambda draw: {})
+
+
+@draws("operator:CheckOutage", weight=3, feature="origin_outages")
+def check_outage(draw: Draw) -> Document:
+    attached = [each for each in with_origins(draw.state).buckets.values() if each.origin or each.exclusive]
+    bucket = draw.existing(attached, draw.bucket())
+    return {
+        "Bucket": bucket.name,
+        "Key": draw.key(bucket, 0.7),
+        "filled_by": draw.pick("WarmCache", "WarmCache", "GetObject", "PutObject"),
+        "size_bytes": draw.content().size_bytes,
+        "awaits_ttl": draw.maybe(0.4),
+        "requests": draw.rng.sample(_IN_OUTAGES, 4),
+    }
 
 
 @draws("operator:CycleOrigin", weight=1.5, feature="origins")
@@ -124,6 +144,8 @@ def _through_cache(name: str, draw: Draw) -> Document:
     drawn = _of_s3(draw, name, bucket)
     if name in ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2"):
         drawn["Extra"] = draw.sometimes(NO_CACHE, share=0.15)
+        if bucket.origin and bucket.origin.settings["serves_stale"]:
+            drawn["Stalls"] = None  # A long stall counts as an outage.
     elif name == "DeleteObjects":
         offered = [each for each in drawn["Delete"]["Objects"] if is_offered(each["Key"])]
         drawn["Delete"]["Objects"] = offered or [{"Key": "a"}]
