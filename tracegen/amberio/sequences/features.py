@@ -118,6 +118,7 @@ class Feature(NamedTuple):
         shape: The fields of `ClusterShape` that the feature overrides.
         prepare: The operations without which the feature has little effect. A narrow run begins with them.
         wants: Features of which a narrow run gets one, because this feature has little effect without any of them.
+        companions: Features that a narrow run often gets too: variants of this one, and state that it must preserve.
     """
 
     touches: Subject
@@ -129,6 +130,11 @@ class Feature(NamedTuple):
     shape: Mapping[str, Any] = NO_SECTIONS
     prepare: tuple[str, ...] = ()
     wants: tuple[str, ...] = ()
+    companions: tuple[str, ...] = ()
+
+
+OF_OBJECTS: Final = ("large_bodies", "metadata", "tags", "checksums", "encryption", "uploads")
+"""The features that give objects the forms and properties which every copy at an origin must preserve."""
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
@@ -222,7 +228,12 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "archive_faults": Feature(
         ORIGIN, needs=("archive",), excludes=("directory_archive",), wants=("write_through", "write_back")
     ),
-    "origins": Feature(OBJECTS | CACHE, 0.25, prepare=("admin:AttachOrigin", "cloud:PutObject")),
+    "origins": Feature(
+        OBJECTS | CACHE,
+        0.25,
+        prepare=("admin:AttachOrigin", "cloud:PutObject", "shared:GetObject"),
+        companions=(*OF_OBJECTS, "conditions", "versioned_origins", "origin_outages", "long_lists"),
+    ),
     "small_cache": Feature(
         BODIES | CACHE, 0.4, {"cache": {"size_bytes": 300_000}}, needs=("origins",), wants=("large_bodies",)
     ),
@@ -265,7 +276,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
         0.9,
         {"archive": {"request_lifetime_s": ORIGIN_REQUEST_S}},
         excludes=("archive", "backups", "disk_backups"),
-        prepare=("operator:AttachExclusive",),
+        prepare=("operator:AttachExclusive", "s3:GetObject", "operator:ManageExclusive"),
+        companions=(*OF_OBJECTS, "foreign_writers", "origin_outages", "forgotten_registers"),
     ),
     "origin_faults": Feature(ORIGIN, needs=("exclusive_origins",), excludes=("origins",)),
     "origin_outages": Feature(
@@ -295,11 +307,12 @@ FEATURES: Final[Mapping[str, Feature]] = {
     ),
     # -- the loss of the site, which needs a default origin with a mode, or a bucket's exclusive origin
     "site_loss": Feature(
-        OBJECTS | BUCKETS | RIGHTS | ORIGIN,
+        OBJECTS | BUCKETS | RIGHTS | ORIGIN | TABLES | VOLUMES,
         0.5,
         excludes=("disk_backups",),
         shape=DURABLE,
         wants=("write_through", "write_back", "exclusive_origins"),
+        companions=(*OF_OBJECTS, "versioning", "object_lock", "acls", "users", "rate_limits", "volumes", "sudden_loss"),
     ),
     "returning_site": Feature(ORIGIN, 0.5, needs=("site_loss",)),
     "sudden_loss": Feature(VERSIONS | ORIGIN, 0.6, needs=("site_loss",)),

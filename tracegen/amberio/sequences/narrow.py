@@ -29,6 +29,7 @@ CHEAP_ACTIONS: Final = (
 )
 """The operator actions that are drawn like requests."""
 FAULT_KINDS_MAX: Final = 2
+COMPANION_SHARE: Final = 0.35
 BACKGROUND: Final = {
     "one_read_back": 1.0,
     "small_limits": 0.85,
@@ -55,6 +56,7 @@ BASIC_OPERATIONS: Final[Mapping[Subject, Sequence[str]]] = {
         *("s3:PutPublicAccessBlock", "s3:GetPublicAccessBlock", "s3:DeletePublicAccessBlock"),
     ),
     Subject.ORIGIN: ("s3:GetObject", "s3:DeleteObject", "s3:ListObjectsV2"),
+    Subject.CACHE: ("s3:HeadObject", "s3:DeleteObjects", "s3:ListObjectsV2"),
     Subject.DISKS: ("s3:GetObject", "s3:DeleteObject", "s3:ListObjectsV2"),
 }
 """The operations that belong to no feature, by the state that they change or show. PutObject goes with all of them."""
@@ -109,7 +111,7 @@ class NarrowGenerator(Generator):
         rng = random.Random(f"{seed}/narrow")
         chosen = _with_partners(rng, nodes, focus if touched_by(focus) else [*focus, _any_feature(rng, nodes)])
         background = [name for name, share in BACKGROUND.items() if rng.random() < share]
-        setup = _setup(seed, nodes, compatible([*chosen, *background], nodes))
+        setup = _setup(seed, nodes, compatible([*chosen, *background, *_some_companions(rng, nodes, chosen)], nodes))
         super().__init__(setup, STEPS if nodes == 1 else CLUSTER_STEPS)
         preparation = [name for feature in setup.features for name in FEATURES[feature].prepare]
         self._preparation = ["s3:CreateBucket", *map(self._through_cache, preparation)]
@@ -196,6 +198,11 @@ def _with_partners(rng: random.Random, nodes: int, focus: Sequence[str]) -> list
         if (wants := FEATURES[name].wants) and set(wants).isdisjoint(_setup(0, nodes, chosen).features):
             chosen = compatible([*chosen, *rng.sample(wants, len(wants))], nodes)[: len(chosen) + 1]
     return chosen
+
+
+def _some_companions(rng: random.Random, nodes: int, chosen: Sequence[str]) -> list[str]:
+    names = dict.fromkeys(name for each in _setup(0, nodes, chosen).features for name in FEATURES[each].companions)
+    return [name for name in names if rng.random() < COMPANION_SHARE]
 
 
 def _burden(partner: str, focus: Sequence[str]) -> float:

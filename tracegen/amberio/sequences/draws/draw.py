@@ -122,9 +122,11 @@ class Draw:
     def bucket(self) -> Bucket:
         """Draw a bucket, and make its owner the step's usual caller.
 
-        The bucket usually exists. For a name that does not exist, an empty placeholder is returned.
+        The bucket usually exists, and one with an exclusive origin is preferred. For a name that does not exist, an
+        empty placeholder is returned.
         """
-        name = self.rival.get("Bucket") or self.existing(self.state.own_buckets, *BUCKETS, share=0.97)
+        attached = [name for name, each in self.state.buckets.items() if each.exclusive]
+        name = self.rival.get("Bucket") or self.existing([*self.state.own_buckets, *4 * attached], *BUCKETS, share=0.97)
         bucket = self.state.buckets.get(name) or Bucket(name, self.account, Moment(0))
         self.account = bucket.owner
         return bucket
