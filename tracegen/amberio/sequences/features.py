@@ -305,6 +305,10 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "long_lists": Feature(
         VERSIONS | ORIGIN | CACHE, 0.25, SHORT_PAGES, prepare=("operator:FillBucket", "s3:ListObjectsV2")
     ),
+    # a cache with space for the index of a filled bucket, but only for a few of its registers
+    "partial_eviction": Feature(
+        VERSIONS | ORIGIN, 0.6, {"cache": {"size_bytes": 20_000}}, needs=("forgotten_registers", "long_lists")
+    ),
     # -- the loss of the site, which needs a default origin with a mode, or a bucket's exclusive origin
     "site_loss": Feature(
         OBJECTS | BUCKETS | RIGHTS | ORIGIN | TABLES | VOLUMES,
