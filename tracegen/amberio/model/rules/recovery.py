@@ -105,6 +105,8 @@ def lose_site(request: Request) -> None:
         kept = bucket.objects if is_at_origin(state, bucket) else {}
         bucket.objects = {key: tuple(replace(each, is_imported=True) for each in own) for key, own in kept.items()}
         bucket.uploads, bucket.generations = {}, {}
+        if bucket.exclusive and request.step.is_concurrent:  # A version's record may have arrived without its object.
+            bucket.exclusive.is_shipped = dict.fromkeys(bucket.exclusive.is_shipped, False)
 
 
 def shows_only_at_origin(state: State, bucket: Bucket) -> bool:
