@@ -270,7 +270,13 @@ FEATURES: Final[Mapping[str, Feature]] = {
         shape={**DURABLE, "disks_per_node": DISKS_PER_NODE, "code": "rs 2+1"},
         wants=("large_bodies",),
     ),
-    # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
+    # -- exclusive origins; with the features that they exclude, there is only `origin_cycles`
+    "origin_cycles": Feature(
+        OBJECTS | ORIGIN,
+        0.25,
+        wants=("write_through", "write_back"),
+        companions=(*OF_OBJECTS, "versioning", "site_loss"),
+    ),
     "exclusive_origins": Feature(
         OBJECTS | ORIGIN,
         0.9,

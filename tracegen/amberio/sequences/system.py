@@ -46,6 +46,7 @@ _SIMULATED: Final = (
     "origins",
     "exclusive_origins",
     "origin_outages",
+    "origin_cycles",
     "resizing",
     "returning_site",
     "disk_changes",
@@ -171,7 +172,8 @@ class SequenceSystem(Amberio):
 def simulated_deployment(setup: Setup, sim: Simulation, run_paths: RunPaths) -> SimDeployment:
     """Return the simulated machines of a setup, with a simulated S3 store if buckets get origins of their own."""
     cloud = None
-    if {"origins", "exclusive_origins"} & {*setup.features}:  # first, as the last cluster times the loop's work
+    if {"origins", "exclusive_origins", "origin_cycles"} & {*setup.features}:
+        # first, as the last cluster times the loop's work
         machine = simulated_deployment(Setup(setup.seed), sim, RunPaths(run_paths.root / "cloud"))
         machine.configure(simulated_cloud.NODE, merged(simulated_cloud.SECTIONS, {"trace": {"enabled": False}}))
         cloud = simulated_cloud.SimCloud(machine.cluster, "native_versions" in setup.features)

@@ -89,7 +89,7 @@ def check_outage(draw: Draw) -> Document:
     }
 
 
-@draws("operator:CycleOrigin", weight=1.5, feature="origins")
+@draws("operator:CycleOrigin", weight=1.5, feature="origin_cycles")
 def cycle_origin(draw: Draw) -> Document:
     draw.needs((bucket := draw.bucket()).objects, "s3:PutObject")
     modes = [draw.pick("write_through", "write_back") for _ in range(draw.pick(1, 2))]
