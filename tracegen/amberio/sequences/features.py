@@ -306,6 +306,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
         {"advanced": {"cache_metadata_bytes_min": 1}},
         needs=("evicted_bodies",),
         excludes=("days",),
+        prepare=("s3:ListObjectsV2",),
     ),
     # after the origins, so that a narrow run fills a bucket that is already attached
     "long_lists": Feature(

@@ -76,6 +76,11 @@ def manage(request: Request) -> None:
             request.check(not any(each.is_foreign for each in bucket.objects[key]), "the origin keeps foreign objects")
 
 
+@rule("operator:AwaitEviction")
+def await_eviction(request: Request) -> None:
+    request.require(any(each.exclusive for each in request.state.buckets.values()), "there is nothing to evict")
+
+
 @rule("operator:DetachExclusive")
 def detach(request: Request) -> None:
     bucket, origin = _attached(request)

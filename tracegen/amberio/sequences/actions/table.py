@@ -27,6 +27,7 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_origin,
     "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
     "AwaitCollection": nodes.await_collection,
+    "AwaitEviction": lambda operator: asyncio.sleep(recovery.EVICTED_S),
     "CycleOrigin": origins.cycle_origin,
     "AttachExclusive": origins.attach,
     "ChangeExclusive": origins.change,
@@ -84,7 +85,7 @@ LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "ManageEx
 This lets the next steps encounter transfers in progress, and objects that are not cached.
 """
 
-UNOBTRUSIVE: Final = ("AwaitCollection", "FillBucket")
+UNOBTRUSIVE: Final = ("AwaitCollection", "AwaitEviction", "FillBucket")
 """The actions that are taken like a client's request: during faults and other actions, and without a read-back."""
 
 SCRIPTS: Final = {

@@ -52,6 +52,9 @@ def manage(draw: Draw) -> Document:
     return {"bucket": bucket.name, "command": command, "prefix": draw.sometimes("a", "a/", "b"), "is_pinned": is_pinned}
 
 
+draws("operator:AwaitEviction", weight=2, feature="evicted_bodies")(lambda draw: {})
+
+
 @draws("operator:DetachExclusive", weight=1.5, feature="exclusive_origins")
 def detach(draw: Draw) -> Document:
     return {"bucket": _bucket(draw).name, "objects": draw.pick("fetch", "leave")}
