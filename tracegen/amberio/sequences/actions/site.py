@@ -8,8 +8,8 @@ from functools import partial
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, plain_headers, send_once
 from tracegen.amberio.cluster.procedures.operator import HEALTH_S, POLL_S
 from tracegen.amberio.cluster.scripting import expect, until
-from tracegen.amberio.model.patterns import PRESENT, Satisfying
-from tracegen.amberio.model.rules.recovery import members_after, shows_only_at_origin
+from tracegen.amberio.model.patterns import PRESENT, Satisfying, Unordered
+from tracegen.amberio.model.rules.recovery import is_at_origin, members_after, shows_only_at_origin
 from tracegen.amberio.model.steps import ROOT, Step
 from tracegen.amberio.sequences.actions.operator import ModelOperator
 from tracegen.amberio.sequences.features import FENCE_LEASE_S
@@ -72,7 +72,17 @@ async def _await_safety(operator: ModelOperator) -> str:
         return ""
     nothing = Satisfying("none", lambda losses: all(each["kind"] == "no_origin" for each in losses or ()))
     found = await operator.poll("admin:GetExposure", {"losses": nothing, "url": PRESENT})
+    await _check_dry_run(operator)
     return "" if "archive" in state.features else found["url"]
+
+
+async def _check_dry_run(operator: ModelOperator) -> None:
+    """Check that a dry run finds no problem, and says which buckets and volumes a recovery would restore."""
+    state = operator.state
+    empty = [name for name, each in state.all_buckets.items() if not (each.origin or is_at_origin(state, each))]
+    buckets = {"buckets": len(state.all_buckets), "incomplete_buckets": Unordered(empty)}
+    wanted = {"problems": [], "volumes": len(state.volumes)}
+    await operator.poll("admin:VerifyRecovery", wanted if "log_tier" in state.features else wanted | buckets)
 
 
 async def _recover(operator: ModelOperator, url: str, count: int, killed_after_s: float) -> None:
