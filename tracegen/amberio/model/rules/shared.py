@@ -264,6 +264,7 @@ def read_back(state: State) -> Iterator[Step]:
     for bucket in (each for each in with_origins(state).buckets.values() if each.origin):
         for key in sorted({*bucket.objects, *(key for name, key in state.outdated if name == bucket.name)}):
             yield from with_range(_read_object("shared", bucket, key), bucket.current(key))
+            yield read("shared:HeadObject", **_read_object("shared", bucket, key).parameters, ChecksumMode="ENABLED")
             for version in bucket.objects.get(key, ()) if bucket.versioning else ():
                 yield from with_range(_read_object("shared", bucket, key, version.id), version)
         yield read("shared:ListObjectsV2", Bucket=bucket.name, EncodingType="url")
