@@ -66,13 +66,12 @@ def flush(request: Request) -> None:
 
 @rule("operator:ManageExclusive")
 def manage(request: Request) -> None:
-    """Model an admin operation that moves bodies between the cluster and the origin. Clients must not notice it."""
-    bucket, origin = _attached(request)
+    """Check that a command which moves bodies to or from the origin must succeed. Clients must not notice it."""
+    bucket, _ = _attached(request)
     if key := request["key"]:
         request.require(bucket.current(key), "there is no such object")
-        if request["command"] == "ShipToOrigin":
-            origin.is_shipped[key] = True
-        else:
+        request.check("origin_faults" not in request.state.features, "the origin may refuse the object")
+        if request["command"] == "RestoreFromOrigin":
             request.check(not any(each.is_foreign for each in bucket.objects[key]), "the origin keeps foreign objects")
 
 

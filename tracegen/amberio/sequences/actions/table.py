@@ -79,13 +79,13 @@ ALWAYS_ONLINE: Final = ("ExchangeDisk",)
 EXTERNAL: Final = ("SwitchTargets",)
 """The actions that change nothing in a cluster, which is therefore not read back after them."""
 
-LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "ManageExclusive", "LoseSite")
+LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "LoseSite")
 """The actions after which only the origins are read back, and not the whole cluster.
 
 This lets the next steps encounter transfers in progress, and objects that are not cached.
 """
 
-UNOBTRUSIVE: Final = ("AwaitCollection", "AwaitEviction", "FillBucket")
+UNOBTRUSIVE: Final = ("AwaitCollection", "AwaitEviction", "FillBucket", "ManageExclusive")
 """The actions that are taken like a client's request: during faults and other actions, and without a read-back."""
 
 SCRIPTS: Final = {
