@@ -23,6 +23,7 @@ class Glitch:
         until_s: The virtual time at which the fault ends. Late calls and responses are held back until then.
         peers: The nodes to which calls are affected. Calls to other nodes are not.
         full_disks: Returns a context in which the node's disks are full, to make work on a thread fail.
+        spares_threads: Whether calls to a single thread are unaffected, as they would hold up all its other callers.
         calls: The number of calls that the fault has affected so far.
     """
 
@@ -30,6 +31,7 @@ class Glitch:
     until_s: float
     peers: Collection[str]
     full_disks: Callable[[], AbstractContextManager[object]]
+    spares_threads: bool = False
     calls: int = 0
 
 

@@ -282,7 +282,7 @@ class SimLoop(asyncio.BaseEventLoop):
         future = self.create_future()
         executor = executor if getattr(executor, "_max_workers", 1) == 1 else None
         end_s, held_until_s = self._now_s + self.latency(owner), 0.0
-        if glitch := glitch_of_call(self._now_s):
+        if (glitch := glitch_of_call(self._now_s)) and not (executor and glitch.spares_threads):
             if glitch.kind == "late_call":
                 end_s = max(end_s, glitch.until_s)
             elif glitch.kind == "failed_call":

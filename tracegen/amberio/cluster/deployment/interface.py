@@ -181,7 +181,7 @@ class Deployment(ABC):
         """Return a context in which clients' requests stall inside the nodes. Real nodes are not affected.
 
         The waits of these requests are numbered from 0. With `{4: ("late_call", 0.9)}`, the task that begins wait 4
-        reaches no disk, peer or origin for 0.9 s, while other tasks continue, unless they need the same thread.
+        reaches no peer, origin or pool of threads for 0.9 s, while other tasks continue.
         """
         return nullcontext()
 

@@ -42,6 +42,7 @@ from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.cluster.sim.transport import DirectConnection
 from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape, SharedOriginShape
 from tracegen.backends.sim.glitch import GLITCH, Glitch, Kind
+from tracegen.backends.sim.loop import OWNER
 from tracegen.core.cluster import OriginEntry, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
@@ -163,9 +164,10 @@ class SimDeployment(Deployment):
         loop, waits = self.cluster.loop, itertools.count()
 
         def on_wait(node: str) -> None:
-            if SCOPE.get() is not None and (stall := stalls.get(next(waits))):
+            is_ours = OWNER.get() is self.cluster.sim_node(node).owner  # The cloud's node has the same name.
+            if is_ours and SCOPE.get() is not None and (stall := stalls.get(next(waits))):
                 kind, stall_s = stall
-                GLITCH.set(Glitch(kind, loop.time() + stall_s, self.cluster.nodes, nullcontext))
+                GLITCH.set(Glitch(kind, loop.time() + stall_s, self.cluster.nodes, nullcontext, spares_threads=True))
 
         loop.on_wait.append(on_wait)
         try:

@@ -124,6 +124,7 @@ def fill_bucket(request: Request) -> None:
 def steps_of_filling(state: State, step: Step) -> Iterator[Step]:
     """Yield the steps that put a small object at each of the step's `keys`, and then delete those in `deleted`.
 
+    If the step has `stalls`, a list follows, which the background work for these writes overtakes.
     Server-chosen values are named after their steps, so each step needs its own number. Step 7 yields -700, -701, ...
     """
     name, numbers = step.parameters["Bucket"], count(-100 * step.number, -1)
@@ -133,6 +134,8 @@ def steps_of_filling(state: State, step: Step) -> Iterator[Step]:
         yield Step(next(numbers), caller, f"{api}:PutObject", Bucket=name, Key=key, Body=body)
     for key in step.parameters.get("deleted", ()):
         yield Step(next(numbers), caller, f"{api}:DeleteObject", Bucket=name, Key=key)
+    if api == "s3" and (stalls := step.parameters.get("stalls")):
+        yield Step(next(numbers), caller, "s3:ListObjectsV2", Bucket=name, EncodingType="url", Stalls=stalls)
 
 
 @rule("operator:CheckLateAttempt", "late:PutObject")

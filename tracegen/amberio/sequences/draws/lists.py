@@ -3,10 +3,12 @@
 from typing import Final
 
 from tracegen.amberio.model.steps import Document
-from tracegen.amberio.sequences.draws.draw import LISTED_KEYS, Draw, draws
+from tracegen.amberio.sequences.draws.draw import LISTED_KEYS, STALLS_S, Draw, draws
 
 FILLED_KEYS: Final = 12
 DELETED_KEYS_MAX: Final = 4
+FIRST_WAITS: Final = 3
+"""The approximate number of waits in the server until a list has sent its first request."""
 
 
 @draws("operator:FillBucket", feature="long_lists")
@@ -20,4 +22,5 @@ def fill_bucket(draw: Draw) -> Document:
     sparse = (url for url in urls if len(draw.state.cloud[url].objects) < FILLED_KEYS - DELETED_KEYS_MAX)
     keys, first = draw.rng.sample(LISTED_KEYS, FILLED_KEYS), draw.rng.randrange(FILLED_KEYS)
     deleted = sorted(keys)[first : first + draw.rng.randint(1, DELETED_KEYS_MAX)]
-    return {"Bucket": next(sparse, None) or draw.bucket().name, "keys": keys, "deleted": deleted}
+    stalls = {draw.rng.randrange(FIRST_WAITS): ("late_response", max(STALLS_S))}
+    return {"Bucket": next(sparse, None) or draw.bucket().name, "keys": keys, "deleted": deleted, "stalls": stalls}
