@@ -96,6 +96,11 @@ class RequestScope:
         return self._peer is not None and self._peer.is_cancelled
 
     @property
+    def is_closed(self) -> bool:
+        """Whether the request has ended. Tasks that it has started may still run in its scope."""
+        return self._is_closed
+
+    @property
     def is_abandoned(self) -> bool:
         """Whether the request is still in progress although its client has left."""
         return not self._is_closed and self.is_cancelled

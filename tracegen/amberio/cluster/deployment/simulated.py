@@ -165,7 +165,7 @@ class SimDeployment(Deployment):
 
         def on_wait(node: str) -> None:
             is_ours = OWNER.get() is self.cluster.sim_node(node).owner  # The cloud's node has the same name.
-            if is_ours and SCOPE.get() is not None and (stall := stalls.get(next(waits))):
+            if is_ours and (scope := SCOPE.get()) and not scope.is_closed and (stall := stalls.get(next(waits))):
                 kind, stall_s = stall
                 GLITCH.set(Glitch(kind, loop.time() + stall_s, self.cluster.nodes, nullcontext, spares_threads=True))
 

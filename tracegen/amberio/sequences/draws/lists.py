@@ -7,8 +7,8 @@ from tracegen.amberio.sequences.draws.draw import LISTED_KEYS, STALLS_S, Draw, d
 
 FILLED_KEYS: Final = 12
 DELETED_KEYS_MAX: Final = 4
-FIRST_WAITS: Final = 3
-"""The approximate number of waits in the server until a list has sent its first request."""
+FIRST_WAITS: Final = 20
+"""The approximate number of waits in the server until a list has its first page."""
 
 
 @draws("operator:FillBucket", feature="long_lists")
