@@ -24,8 +24,8 @@ LISTED_KEYS: Final = (
     *("ab", "b", "b/a", "b/b", "c/a", "c/b/a", "c/c", "d"),
 )
 """The keys that fill a bucket with the feature `long_lists`. Some sort just before or after a common prefix."""
-STALLS_S: Final = (0.05, 0.9, 2.5, 5.0)
-"""The durations of a stall within a list. During the longest, a new object can be shipped and evicted."""
+TOLERATED_STALL_S: Final = 0.9
+"""A stall that is just too short to make the server discard an origin's response."""
 REDRAWS: Final = 10
 SIZES: Final = (0, 1, 5, 10, 100, 1000, 5000)
 LARGE_SIZES: Final = (
@@ -189,7 +189,8 @@ class Draw:
         if not self.uses("long_lists", 0.7):
             return {}
         waits = sorted(self.some(range(self.pick(6, 12, 40))))
-        stalls = {wait: (self.pick("late_call", "late_response"), self.pick(*STALLS_S)) for wait in waits}
+        durations_s = 0.05, TOLERATED_STALL_S, TOLERATED_STALL_S, 2.5
+        stalls = {wait: (self.pick("late_call", "late_response"), self.pick(*durations_s)) for wait in waits}
         return {
             "Pauses": self.sometimes(self.rng.choices((0, 0.05, 1.1, 3.5), k=3), share=0.6),
             "Stalls": self.sometimes(stalls, share=0.6),

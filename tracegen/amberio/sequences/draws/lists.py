@@ -3,7 +3,7 @@
 from typing import Final
 
 from tracegen.amberio.model.steps import Document
-from tracegen.amberio.sequences.draws.draw import LISTED_KEYS, STALLS_S, Draw, draws
+from tracegen.amberio.sequences.draws.draw import LISTED_KEYS, TOLERATED_STALL_S, Draw, draws
 
 FILLED_KEYS: Final = 12
 DELETED_KEYS_MAX: Final = 4
@@ -22,5 +22,5 @@ def fill_bucket(draw: Draw) -> Document:
     sparse = (url for url in urls if len(draw.state.cloud[url].objects) < FILLED_KEYS - DELETED_KEYS_MAX)
     keys, first = draw.rng.sample(LISTED_KEYS, FILLED_KEYS), draw.rng.randrange(FILLED_KEYS)
     deleted = sorted(keys)[first : first + draw.rng.randint(1, DELETED_KEYS_MAX)]
-    stalls = {draw.rng.randrange(FIRST_WAITS): ("late_response", max(STALLS_S))}
+    stalls = {draw.rng.randrange(FIRST_WAITS): ("late_response", TOLERATED_STALL_S)}
     return {"Bucket": next(sparse, None) or draw.bucket().name, "keys": keys, "deleted": deleted, "stalls": stalls}
