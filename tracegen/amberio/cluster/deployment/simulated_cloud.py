@@ -25,6 +25,7 @@ NODE: Final = "n1"
 SECTIONS: Final = {"s3": {"domains": ["s3.us-east-1.amazonaws.com"]}}
 TIMEOUT_S: Final = 20.0
 WHOLE_PAGE_NAMES_MAX: Final = 3
+_MAX_KEYS: Final = re.compile(rb"<MaxKeys>\d+")
 _SECRETS: Final = {ORIGIN_KEY["access_key_id"]: ORIGIN_KEY["secret_access_key"], "simulated": "simulated"}
 """The secrets that the origin accepts, by key id. Nodes find the key "simulated" in their environment."""
 _PLAIN_KEY: Final = {"x-access-key": ORIGIN_KEY["access_key_id"], "x-secret-key": ORIGIN_KEY["secret_access_key"]}
@@ -89,7 +90,9 @@ class SimCloud:
             # The node's signature covers the page size, so the shorter page needs a request of its own.
             shorter = re.sub(r"max-keys=\d+", f"max-keys={names - names // 3}", target)
             headers = {name: value for name, value in request.headers.items() if name != "authorization"}
-            response = await self.send("GET", shorter, headers, b"")
+            page, asked = await self.send("GET", shorter, headers, b""), _MAX_KEYS.findall(response.body)[0]
+            content = _MAX_KEYS.sub(asked, page.body)
+            response = Response(page.status, {**page.headers, b"content-length": b"%d" % len(content)}, content)
         if response.status == 200:
             edge.passed_on.add(body)
         return response
