@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from enum import Flag, auto
 from typing import Any, Final, NamedTuple
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.amberio.cluster.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S, Sections, merged
 from tracegen.amberio.cluster.sim.small_limits import draw_short_heads, draw_small
 from tracegen.amberio.model.identities import ISSUERS
@@ -117,6 +118,7 @@ class Feature(NamedTuple):
         shape: The fields of `ClusterShape` that the feature overrides.
         prepare: The operations without which the feature has little effect. A narrow run begins with them.
         wants: Features of which a narrow run gets one, because this feature has little effect without any of them.
+        companions: Features that a narrow run often gets too: variants of this one, and state that it must preserve.
     """
 
     touches: Subject
@@ -128,6 +130,11 @@ class Feature(NamedTuple):
     shape: Mapping[str, Any] = NO_SECTIONS
     prepare: tuple[str, ...] = ()
     wants: tuple[str, ...] = ()
+    companions: tuple[str, ...] = ()
+
+
+OF_OBJECTS: Final = ("large_bodies", "metadata", "tags", "checksums", "encryption", "uploads")
+"""The features that give objects the forms and properties which every copy at an origin must preserve."""
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
@@ -221,7 +228,12 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "archive_faults": Feature(
         ORIGIN, needs=("archive",), excludes=("directory_archive",), wants=("write_through", "write_back")
     ),
-    "origins": Feature(OBJECTS | CACHE, 0.25, prepare=("admin:AttachOrigin", "cloud:PutObject")),
+    "origins": Feature(
+        OBJECTS | CACHE,
+        0.25,
+        prepare=("admin:AttachOrigin", "cloud:PutObject", "shared:GetObject"),
+        companions=(*OF_OBJECTS, "conditions", "versioned_origins", "origin_outages", "long_lists"),
+    ),
     "small_cache": Feature(
         BODIES | CACHE, 0.4, {"cache": {"size_bytes": 300_000}}, needs=("origins",), wants=("large_bodies",)
     ),
@@ -258,15 +270,28 @@ FEATURES: Final[Mapping[str, Feature]] = {
         shape={**DURABLE, "disks_per_node": DISKS_PER_NODE, "code": "rs 2+1"},
         wants=("large_bodies",),
     ),
-    # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
+    # -- exclusive origins; with the features that they exclude, there is only `origin_cycles`
+    "origin_cycles": Feature(
+        OBJECTS | ORIGIN,
+        0.25,
+        wants=("write_through", "write_back"),
+        companions=(*OF_OBJECTS, "versioning", "site_loss"),
+    ),
     "exclusive_origins": Feature(
         OBJECTS | ORIGIN,
         0.9,
         {"archive": {"request_lifetime_s": ORIGIN_REQUEST_S}},
         excludes=("archive", "backups", "disk_backups"),
-        prepare=("operator:AttachExclusive",),
+        prepare=("operator:AttachExclusive", "s3:GetObject", "operator:ManageExclusive"),
+        companions=(*OF_OBJECTS, "foreign_writers", "origin_outages", "forgotten_registers"),
     ),
     "origin_faults": Feature(ORIGIN, needs=("exclusive_origins",), excludes=("origins",)),
+    "origin_outages": Feature(
+        ORIGIN | CACHE,
+        # With a small value, the index cannot order concurrent responses, and forgets their keys.
+        sections={"advanced": {"cache_generations_max": ADVANCED_DEFAULTS.cache_generations_max}},
+        wants=("origins", "exclusive_origins"),
+    ),
     # the origin's clock does not pass days, so its locks would outlast the cluster's
     "native_versions": Feature(
         OBJECTS | ORIGIN, 0.9, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")
@@ -281,18 +306,24 @@ FEATURES: Final[Mapping[str, Feature]] = {
         {"advanced": {"cache_metadata_bytes_min": 1}},
         needs=("evicted_bodies",),
         excludes=("days",),
+        prepare=("s3:ListObjectsV2",),
     ),
     # after the origins, so that a narrow run fills a bucket that is already attached
     "long_lists": Feature(
         VERSIONS | ORIGIN | CACHE, 0.25, SHORT_PAGES, prepare=("operator:FillBucket", "s3:ListObjectsV2")
     ),
+    # a cache with space for the index of a filled bucket, but only for a few of its registers
+    "partial_eviction": Feature(
+        VERSIONS | ORIGIN, 0.6, {"cache": {"size_bytes": 20_000}}, needs=("forgotten_registers", "long_lists")
+    ),
     # -- the loss of the site, which needs a default origin with a mode, or a bucket's exclusive origin
     "site_loss": Feature(
-        OBJECTS | BUCKETS | RIGHTS | ORIGIN,
+        OBJECTS | BUCKETS | RIGHTS | ORIGIN | TABLES | VOLUMES,
         0.5,
         excludes=("disk_backups",),
         shape=DURABLE,
         wants=("write_through", "write_back", "exclusive_origins"),
+        companions=(*OF_OBJECTS, "versioning", "object_lock", "acls", "users", "rate_limits", "volumes", "sudden_loss"),
     ),
     "returning_site": Feature(ORIGIN, 0.5, needs=("site_loss",)),
     "sudden_loss": Feature(VERSIONS | ORIGIN, 0.6, needs=("site_loss",)),

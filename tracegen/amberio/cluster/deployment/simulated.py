@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -42,6 +42,7 @@ from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.cluster.sim.transport import DirectConnection
 from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape, SharedOriginShape
 from tracegen.backends.sim.glitch import GLITCH, Glitch, Kind
+from tracegen.backends.sim.loop import OWNER
 from tracegen.core.cluster import OriginEntry, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
@@ -136,6 +137,10 @@ class SimDeployment(Deployment):
         assert self.cloud is not None
         return await self.cloud.send(method, target, headers, body)
 
+    def without_cloud(self) -> AbstractContextManager[None]:
+        assert self.cloud is not None
+        return self.cloud.unreachable()
+
     async def follower_headers(self) -> Mapping[str, str]:
         has_follower = self.sections[self.cluster.nodes[0]].get("log", {}).get("followers")
         return {"x-amberio-min-seq": str((await self.tiers.log.marks()).last)} if has_follower else {}
@@ -159,9 +164,10 @@ class SimDeployment(Deployment):
         loop, waits = self.cluster.loop, itertools.count()
 
         def on_wait(node: str) -> None:
-            if SCOPE.get() is not None and (stall := stalls.get(next(waits))):
+            is_ours = OWNER.get() is self.cluster.sim_node(node).owner  # The cloud's node has the same name.
+            if is_ours and (scope := SCOPE.get()) and not scope.is_closed and (stall := stalls.get(next(waits))):
                 kind, stall_s = stall
-                GLITCH.set(Glitch(kind, loop.time() + stall_s, self.cluster.nodes, nullcontext))
+                GLITCH.set(Glitch(kind, loop.time() + stall_s, self.cluster.nodes, nullcontext, spares_threads=True))
 
         loop.on_wait.append(on_wait)
         try:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
+from tracegen.amberio.model.outages import steps_of_outage
 from tracegen.amberio.model.rules.exclusive import steps_of_conflict
 from tracegen.amberio.model.rules.operator import steps_of_filling, steps_of_late_attempt, steps_of_recreation
 from tracegen.amberio.model.rules.origins import SHORT_TTL_S
@@ -26,10 +27,12 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_origin,
     "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
     "AwaitCollection": nodes.await_collection,
+    "AwaitEviction": lambda operator: asyncio.sleep(recovery.EVICTED_S),
     "CycleOrigin": origins.cycle_origin,
     "AttachExclusive": origins.attach,
     "ChangeExclusive": origins.change,
     "FlushExclusive": origins.flush,
+    "ManageExclusive": origins.manage,
     "DetachExclusive": origins.detach,
     "PutDuringOutage": recovery.put_during_outage,
     "LoseSite": site.lose_site,
@@ -82,11 +85,12 @@ LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "LoseSite
 This lets the next steps encounter transfers in progress, and objects that are not cached.
 """
 
-UNOBTRUSIVE: Final = ("AwaitCollection", "FillBucket")
+UNOBTRUSIVE: Final = ("AwaitCollection", "AwaitEviction", "FillBucket", "ManageExclusive")
 """The actions that are taken like a client's request: during faults and other actions, and without a read-back."""
 
 SCRIPTS: Final = {
     "WriteAtOrigin": steps_of_conflict,
+    "CheckOutage": steps_of_outage,
     "RecreateBucket": steps_of_recreation,
     "FillBucket": steps_of_filling,
     "CheckLateAttempt": steps_of_late_attempt,

@@ -24,6 +24,8 @@ LISTED_KEYS: Final = (
     *("ab", "b", "b/a", "b/b", "c/a", "c/b/a", "c/c", "d"),
 )
 """The keys that fill a bucket with the feature `long_lists`. Some sort just before or after a common prefix."""
+TOLERATED_STALL_S: Final = 0.9
+"""A stall that is just too short to make the server discard an origin's response."""
 REDRAWS: Final = 10
 SIZES: Final = (0, 1, 5, 10, 100, 1000, 5000)
 LARGE_SIZES: Final = (
@@ -122,9 +124,11 @@ class Draw:
     def bucket(self) -> Bucket:
         """Draw a bucket, and make its owner the step's usual caller.
 
-        The bucket usually exists. For a name that does not exist, an empty placeholder is returned.
+        The bucket usually exists, and one with an exclusive origin is preferred. For a name that does not exist, an
+        empty placeholder is returned.
         """
-        name = self.rival.get("Bucket") or self.existing(self.state.own_buckets, *BUCKETS, share=0.97)
+        attached = [name for name, each in self.state.buckets.items() if each.exclusive]
+        name = self.rival.get("Bucket") or self.existing([*self.state.own_buckets, *4 * attached], *BUCKETS, share=0.97)
         bucket = self.state.buckets.get(name) or Bucket(name, self.account, Moment(0))
         self.account = bucket.owner
         return bucket
@@ -185,7 +189,8 @@ class Draw:
         if not self.uses("long_lists", 0.7):
             return {}
         waits = sorted(self.some(range(self.pick(6, 12, 40))))
-        stalls = {wait: (self.pick("late_call", "late_response"), self.pick(0.05, 0.9, 0.9, 2.5)) for wait in waits}
+        durations_s = 0.05, TOLERATED_STALL_S, TOLERATED_STALL_S, 2.5
+        stalls = {wait: (self.pick("late_call", "late_response"), self.pick(*durations_s)) for wait in waits}
         return {
             "Pauses": self.sometimes(self.rng.choices((0, 0.05, 1.1, 3.5), k=3), share=0.6),
             "Stalls": self.sometimes(stalls, share=0.6),
