@@ -67,7 +67,7 @@ QUERIES: Final[Mapping[str, Callable[[Sequence[tuple[str, int, str]]], Sequence[
         lambda rows: [(int(n / 2), 1 - 3 * n, n / 4) for _, n, _ in rows if -7 <= n <= 0]
     ),
     "COUNT(*), SUM({n}), MIN({n}), AVG(NULLIF({n}, 12)), MAX(NULL) {source} WHERE NOT ({n} < 0) AND s._9 IS MISSING": (
-        lambda rows: [(len(kept := [n for _, n, _ in rows if n >= 0]), sum(kept), min(kept), 0.0, None)]
+        lambda rows: [_aggregates([n for _, n, _ in rows if n >= 0])]
     ),
     "CASE {n} WHEN 12 THEN 'yes' END, COALESCE(s._9, LOWER({word})) {source} WHERE {word} NOT LIKE '%!%_' ESCAPE '!'": (
         lambda rows: [("yes" if n == 12 else None, word.lower()) for word, n, _ in rows if word[-2] != "%"]
@@ -112,6 +112,13 @@ def select(request: Request) -> object:
     scanned_bytes = PRESENT if scanned or "LIMIT" in request["Expression"] else len(version.body)
     stats = {"BytesScanned": scanned_bytes, "BytesProcessed": PRESENT, "BytesReturned": len(records)}
     return {"Records": records, "Stats": stats, "Progress": request["RequestProgress"] and stats, "End": True}
+
+
+def _aggregates(numbers: Sequence[int]) -> Sequence[object]:
+    """Return the row of the query with aggregates. In SQL, every aggregate of no values is NULL, except COUNT."""
+    averaged = [each for each in numbers if each != 12]
+    average = sum(averaged) / len(averaged) if averaged else None
+    return len(numbers), sum(numbers) if numbers else None, min(numbers, default=None), average, None
 
 
 def _csv_line(row: Sequence[Any]) -> str:
