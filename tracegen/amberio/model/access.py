@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl
 from tracegen.amberio.model.patterns import ANY, Unordered
 from tracegen.amberio.model.policies import EXISTING_TAG, is_public
 from tracegen.amberio.model.principals import DENIED, bound, canonical_id, principal_of
-from tracegen.amberio.model.request import Request
+from tracegen.amberio.model.request import Check, Request
 from tracegen.amberio.model.state import Bucket, Grants, Version
 from tracegen.amberio.model.steps import ANONYMOUS, Document, Moment
 
@@ -53,6 +53,7 @@ _CONDITION_KEYS: Final = {
     "Prefix": "s3:prefix",
     "Delimiter": "s3:delimiter",
     "MaxKeys": "s3:max-keys",
+    "VersionId": "s3:versionid",
     "ACL": "s3:x-amz-acl",
     "ServerSideEncryption": "s3:x-amz-server-side-encryption",
     "SSEKMSKeyId": "s3:x-amz-server-side-encryption-aws-kms-key-id",
@@ -120,11 +121,13 @@ def is_allowed(
     if bucket.origin and version is not NEW_OBJECT:  # the cache does not know its tags
         version = None
     existing = {EXISTING_TAG + name: value for name, value in (version.tags if version else {"": ""}).items()}
+    keys = {**(condition_keys(request) if keys is None else keys), **existing}
+    request.checked.append(Check(action, keys))
     return principal.may(
         action,
         f"{S3_ARN}{bucket.name}" if key is None else f"{S3_ARN}{bucket.name}/{key}",
         bucket.owner,
-        {**(condition_keys(request) if keys is None else keys), **existing},
+        keys,
         policy=policy and bound(policy, bucket.bindings),
         is_granted=_is_granted(principal.account, action, bucket, version),
     )
@@ -140,12 +143,21 @@ def condition_keys(request: Request, inherited_tags: Mapping[str, str] | None = 
     """
     sent = {**request.step.parameters, **(request["wrong"] or {})}
     keys = {key: sent[name] for name, key in _CONDITION_KEYS.items() if name in sent}
+    keys |= own_keys(request)
     for document, field, key in (("Retention", "Mode", "mode"), ("LegalHold", "Status", "legal-hold")):
         if request[document]:
             keys[f"s3:object-lock-{key}"] = request[document][field]
     if tags := inherited_tags or requested_tags(request):
         keys |= {f"s3:RequestObjectTag/{name}": value for name, value in tags.items()}
         keys["s3:RequestObjectTagKeys"] = list(tags)
+    return keys
+
+
+def own_keys(request: Request) -> dict[str, Any]:
+    """Return the condition keys of a write that the later requests of a multipart upload do not inherit."""
+    keys = {"s3:if-none-match": "*"} if request["IfNoneMatch"] == "*" else {}
+    if source := request["CopySource"]:
+        keys |= {"s3:x-amz-copy-source": "{Bucket}/{Key}".format_map(source), "s3:versionid": source.get("VersionId")}
     return keys
 
 

@@ -17,6 +17,8 @@ EXISTING_TAG: Final = "s3:ExistingObjectTag/"
 The bare prefix among a request's condition keys means that the tags are not looked up. The worst case is then assumed:
 a condition on tags holds in a Deny statement, and fails in an Allow statement.
 """
+WAIVED: Final = "waived"
+"""The entry among a request's condition keys that lists the prefixes of keys which are decided in the caller's favour."""
 _ORDERS: Final = {
     "Equals": operator.eq,
     "LessThan": operator.lt,
@@ -47,9 +49,7 @@ def effects(
         and _selects(statement, "Resource", lambda pattern: is_like(resource, _expanded(pattern, keys)))
         and _selects(statement, "Principal", names.__contains__)
         and all(
-            statement["Effect"] == "Deny"
-            if key.startswith(EXISTING_TAG) and EXISTING_TAG in keys
-            else _holds(test, listed(keys.get(key)), [_expanded(each, keys) for each in listed(values)])
+            _meets(keys, statement["Effect"], test, key, listed(values))
             for test, tested in statement.get("Condition", {}).items()
             for key, values in tested.items()
         )
@@ -109,6 +109,15 @@ def _selects(statement: Document, element: str, matches: Callable[[str], bool]) 
 def _expanded(pattern: str, keys: Document) -> str:
     """Substitute the policy variables in a pattern. A variable without a value or default matches nothing."""
     return _VARIABLE.sub(lambda found: str(keys.get(found[1], found[2] or "\0")), pattern)
+
+
+def _meets(keys: Document, effect: str, test: str, key: str, values: list[str]) -> bool:
+    """Return whether a request with these condition keys meets one condition of a statement that has this effect."""
+    if key.startswith(EXISTING_TAG) and EXISTING_TAG in keys:
+        return effect == "Deny"
+    if key.startswith(keys.get(WAIVED, ())):
+        return effect == "Allow"
+    return _holds(test, listed(keys.get(key)), [_expanded(each, keys) for each in values])
 
 
 def _holds(test: str, found: list[str], wanted: list[str]) -> bool:

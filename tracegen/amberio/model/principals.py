@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from tracegen.amberio.model.identities import BUILT_IN, BUILT_IN_ARN, Entity, Session
 from tracegen.amberio.model.policies import effects, listed
-from tracegen.amberio.model.request import Request
+from tracegen.amberio.model.request import Check, Request
 from tracegen.amberio.model.state import REGION, State
 from tracegen.amberio.model.steps import ANONYMOUS, ROOT, Caller, Chosen, Document
 
@@ -123,6 +123,7 @@ def authorize_admin(request: Request, action: str = "") -> None:
 
     The default action is the name of the request's operation. Only the operator's account has such rights.
     """
+    request.checked.append(Check(action or request.step.operation, {}))
     request.require(principal_of(request).may(action or request.step.operation, "*", ROOT), DENIED)
 
 

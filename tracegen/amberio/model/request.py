@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 
 from tracegen.amberio.model.state import State
-from tracegen.amberio.model.steps import ROOT, Chosen, Moment, Step
+from tracegen.amberio.model.steps import ROOT, Chosen, Document, Moment, Step
 
 INVALID: Final = "400 InvalidArgument"
 NOT_FOUND: Final = "404 NotFound"
@@ -26,6 +26,13 @@ Value = TypeVar("Value")
 
 class Refusal(Exception):
     """The exception that ends a rule early because its request must fail. The errors are in `Request.errors`."""
+
+
+class Check(NamedTuple):
+    """A permission that a request needs: an IAM action, and the values of the condition keys that the request sets."""
+
+    action: str
+    keys: Document
 
 
 class Request:
@@ -49,6 +56,8 @@ class Request:
         self.attempt = attempt
         self.errors: list[str] = []
         self.optional_errors: list[str] = []
+        self.checked: list[Check] = []
+        """The permissions that the rule has checked so far. Random policies are drawn from them."""
         self.otherwise: State | None = None
         """An alternative state that the cluster may have reached by itself before this request.
 
@@ -69,7 +78,7 @@ class Request:
         """
         parameters["is_concurrent"] = self.step.is_concurrent
         inner = Request(self.state, Step(self.step.number, self.step.caller, operation, **parameters), self.attempt)
-        inner.errors, inner.optional_errors = self.errors, self.optional_errors
+        inner.errors, inner.optional_errors, inner.checked = self.errors, self.optional_errors, self.checked
         return inner
 
     def apply(self) -> Any:

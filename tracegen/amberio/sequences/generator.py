@@ -73,6 +73,7 @@ class Generator:
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
         self._count = count
         self._drawn = 0
+        self._earlier: list[Step] = []
         self._keys: Sequence[str] = ()
         self._postponed: list[str] = []
         self._recent: dict[str, Any] = {}
@@ -175,6 +176,7 @@ class Generator:
 
     def _record(self, step: Step) -> Step:
         self._drawn = step.number
+        self._earlier.append(step)
         self._recent |= step.parameters
         return step
 
@@ -185,6 +187,7 @@ class Generator:
             Prerequisite: A step of another operation should come first.
         """
         drawn, (api, name) = DRAWS[operation], operation.split(":")
+        draw.earlier = self._earlier
         arguments = dict(drawn.parameters(draw))
         if api in ("operator", "fault"):
             return Step(self._drawn + 1, ROOT, operation, **arguments)

@@ -25,7 +25,10 @@ def put_blob(request: Request) -> Document:
     bucket, key = _addressed(request, "s3:PutObject", reveals=request.given("IfMatch", "IfGeneration"))
     _begin_write(request, bucket, key, bucket.current(key))
     plain = request.inner(
-        request.step.operation, Key=key, ContentType=request["ContentType"] or "application/octet-stream"
+        request.step.operation,
+        Key=key,
+        ContentType=request["ContentType"] or "application/octet-stream",
+        IfNoneMatch="*" if request["IfNoneMatch"] == "*" else None,
     )
     version = versions.new_version(plain, bucket)
     md5 = hashlib.md5(body).hexdigest()

@@ -160,7 +160,7 @@ def create_upload(request: Request) -> Any:
     is_direct = request.step.api == "cloud"
     response = at_origin(request) if is_direct else passed_on(request)
     upload = request.state.cloud[request["Bucket"] if is_direct else _origin(request).url].uploads[response["UploadId"]]
-    upload.initiator, upload.condition_keys = "", {}
+    upload.initiator = ""
     return response
 
 

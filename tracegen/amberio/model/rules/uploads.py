@@ -4,10 +4,12 @@ import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
+from typing import Final
 
 from tracegen.amberio.model import access
 from tracegen.amberio.model.access import bucket_of, is_allowed
 from tracegen.amberio.model.patterns import ANY, PRESENT
+from tracegen.amberio.model.policies import WAIVED
 from tracegen.amberio.model.principals import DENIED, principal_of
 from tracegen.amberio.model.request import Request, read, rule
 from tracegen.amberio.model.rules import lifecycle, versions
@@ -16,6 +18,9 @@ from tracegen.amberio.model.rules.listing import algorithm_fields, upload_fields
 from tracegen.amberio.model.rules.objects import customer_key, part_checksum, written_fields
 from tracegen.amberio.model.state import PART_BYTES_MIN, Bucket, Checksum, Part, State, Upload
 from tracegen.amberio.model.steps import Chosen, Document, Step
+
+_INHERITED: Final = ("s3:x-amz-acl", "s3:x-amz-server-side", "s3:x-amz-storage", "s3:object-lock", "s3:RequestObject")
+"""The prefixes of the condition keys that the later requests of an upload take from its first request."""
 
 
 @rule("s3:CreateMultipartUpload")
@@ -52,9 +57,8 @@ def upload_part(request: Request) -> Document:
 def upload_part_copy(request: Request) -> Document:
     bucket = bucket_of(request)
     found = bucket.uploads.get(request["UploadId"])
-    request.check(
-        is_allowed(request, "s3:PutObject", bucket, request["Key"], keys=found.condition_keys if found else {}), DENIED
-    )
+    keys = _condition_keys(request, bucket, found)
+    request.check(is_allowed(request, "s3:PutObject", bucket, request["Key"], keys=keys), DENIED)
     request.check(found and found.key == request["Key"], "404 NoSuchUpload")
     if found:
         versions.check_customer_key(request, found.version, if_wrong="400 InvalidRequest")
@@ -140,10 +144,18 @@ def part_entry(upload: Upload, part: Part) -> Document:
 def _upload(request: Request, bucket: Bucket, action: str) -> Upload:
     upload = bucket.uploads.get(request["UploadId"])
     upload = upload if upload and upload.key == request["Key"] else None
-    keys = upload.condition_keys if upload and action == "s3:PutObject" else {}
+    keys = _condition_keys(request, bucket, upload) if action == "s3:PutObject" else {}
     request.check(upload, "404 NoSuchUpload")
     request.require(is_allowed(request, action, bucket, request["Key"], keys=keys), DENIED)
     return request.require(upload, "404 NoSuchUpload")
+
+
+def _condition_keys(request: Request, bucket: Bucket, upload: Upload | None) -> Document:
+    """Return the condition keys of a later request of an upload. A shared bucket checks `_INHERITED` only once."""
+    inherited = (
+        upload.condition_keys if upload and upload.key == request["Key"] and not bucket.origin else {WAIVED: _INHERITED}
+    )
+    return {**inherited, **access.own_keys(request)}
 
 
 def _add_part(request: Request, upload: Upload, body: bytes) -> Part:

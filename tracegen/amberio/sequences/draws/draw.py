@@ -80,6 +80,8 @@ class Draw:
         self._recent = recent if recent and self.uses("locality", 0.8) else {}
         self.must_fail = False
         """Whether the generator may keep the step only if the model predicts an error."""
+        self.earlier: Sequence[Step] = ()
+        """The steps of the run so far."""
 
     def maybe(self, share: float = 0.5) -> bool:
         """Return True with probability `share`."""

@@ -14,14 +14,15 @@ from tracegen.amberio.model.identities import (
     Entity,
     policy_of,
 )
-from tracegen.amberio.model.principals import iam_arn, issued_keys
+from tracegen.amberio.model.principals import EVERYTHING, iam_arn, issued_keys
 from tracegen.amberio.model.rules.iam.accounts import NEVER_HELD, keys_of
 from tracegen.amberio.model.rules.iam.calls import TRUST, arn_of, every, for_each, kind_of
 from tracegen.amberio.model.rules.iam.entities import TAGGED
 from tracegen.amberio.model.rules.iam.sessions import CLAIMS
 from tracegen.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Chosen, Document, Moment
-from tracegen.amberio.sequences.draws.access import TENANTS, any_account, or_malformed, principal, s3_statement
-from tracegen.amberio.sequences.draws.draw import BUCKETS, TAGS, Draw, draws
+from tracegen.amberio.sequences.draws.access import TENANTS, any_account, principal
+from tracegen.amberio.sequences.draws.draw import TAGS, Draw, draws
+from tracegen.amberio.sequences.draws.statements import or_malformed, recent_checks, s3_statement, some_actions
 
 NAMES: Final = ("a", "a", "A", "b")
 """The names of IAM entities. They overlap with object keys, so that `${aws:username}` matches some objects."""
@@ -63,16 +64,19 @@ COMPARISONS: Final = (
 
 
 def identity_policy(draw: Draw) -> Document:
-    """Draw a policy for a user, group, role or session. It often allows everything, with a few denials."""
-    statements: list[Document] = [{"Effect": "Allow", "Action": "*", "Resource": "*"}] if draw.maybe(0.6) else []
-    for _ in range(draw.pick(1, 1, 2, 3)):
+    """Draw a policy for a user, group, role or session. It allows most of what the run does, but not all."""
+    checks = recent_checks(draw)
+    statements: list[Document] = [some_actions(draw, checks, draw.pick("Allow", "Deny")) | {"Resource": "*"}]
+    if statements[0]["Effect"] == "Deny":
+        statements = [*EVERYTHING["Statement"], *(statements if draw.maybe(0.6) else ())]
+    for effect in draw.some(("Allow", "Deny", "Deny"), 2):
         other: Any = draw.pick(
             {"Action": draw.some(("iam:*", "iam:Get*", "iam:*User*", "sts:*", "sts:Tag*", "admin:*", "admin:Get*"))},
             {"Action": "iam:*", "Resource": "arn:aws:iam::*:" + draw.pick("user/${aws:username}", "*/staff/*")},
             {"Action": "iam:*", "Condition": draw.pick(*IAM_CONDITIONS)},
         )
-        statement = {"Effect": draw.pick("Allow", "Deny"), "Resource": "*", **other}
-        statements.append(s3_statement(draw, draw.pick("*", "*", *BUCKETS)) if draw.maybe(0.6) else statement)
+        of_s3 = s3_statement(draw, checks, effect, draw.existing(draw.state.own_buckets, "*", share=0.4))
+        statements.append(of_s3 if draw.maybe(0.6) else {"Effect": effect, "Resource": "*", **other})
     return policy_of(*statements)
 
 
@@ -151,7 +155,7 @@ VALUES: Final[Mapping[str, tuple[object, ...] | Callable[[Draw, Entity], object]
     "Status": ("Active", "Inactive"),
     "MaxItems": (1, 2, 3),
     "MaxSessionDuration": (3600, 7200, 43_200, 43_200, 43_201),
-    "DurationSeconds": (899, 3600, 3600, 7200, 86_400, 129_600),
+    "DurationSeconds": (899, 3600, 3600, 3600, 7200, 86_400, 129_600),
     "Scope": ("All", "AWS", "Local"),
     "PolicyUsageFilter": ("PermissionsPolicy", "PermissionsBoundary"),
     "EntityFilter": HOLDERS,
@@ -168,6 +172,8 @@ VALUES: Final[Mapping[str, tuple[object, ...] | Callable[[Draw, Entity], object]
 }
 """The source of each parameter: a tuple of options, or a function of the draw and the step's entity."""
 
+LIMITING: Final = ("Policy?", "PermissionsBoundary?", "Tags?")
+"""The optional parameters that change what a caller may do. They are drawn more often, so that they also combine."""
 _LIMITS: Final = "DurationSeconds? Policy? PolicyArns?"
 OPERATIONS: Final[Mapping[str, str]] = {
     **dict.fromkeys(for_each((*TAGGED, "Group"), "Get{}", "Delete{}"), "@"),
@@ -241,12 +247,16 @@ NEEDS: Final[Mapping[str, tuple[Callable[[Draw, Entity], object], str]]] = {
 }
 """The requirements on an entity that `OPERATIONS` can name, each as a test and the operation that fulfils it."""
 WEIGHTS: Final = {
+    **dict.fromkeys(for_each(NEVER_HELD, "List{}") + for_each(("Get", "Delete"), "{}LoginProfile"), 0.1),
+    **dict.fromkeys(("iam:ListAccountAliases", "iam:ListVirtualMFADevices", "iam:ListInstanceProfilesForRole"), 0.1),
+    **dict.fromkeys(for_each(HOLDERS, "Put{}Policy"), 5),
+    **dict.fromkeys(("iam:AddUserToGroup", "iam:UpdateUser", "iam:UpdateGroup", "iam:CreatePolicyVersion"), 3),
     "iam:CreateAccessKey": 4,
     "iam:DeleteAccessKey": 1.5,
     "iam:UpdateAccessKey": 2,
     "iam:DeleteUser": 1.5,
     "iam:DeleteRole": 1.5,
-    "sts:AssumeRole": 6,
+    "sts:AssumeRole": 14,
     "sts:AssumeRoleWithWebIdentity": 6,
 }
 
@@ -254,6 +264,7 @@ WEIGHTS: Final = {
 def _parameters(operation: str, draw: Draw) -> Document:
     kind = draw.pick(*HOLDERS) if "Principal" in operation else kind_of(operation)
     account = ROOT if draw.maybe(0.25) else any_account(draw)
+    account = draw.existing((each.owner for each in draw.state.buckets.values() if each.owner), account, share=0.6)
     account, name = (
         draw.existing((each.account for each in draw.state.entities.values()), account, share=0.6),
         draw.pick(*NAMES),
@@ -264,7 +275,7 @@ def _parameters(operation: str, draw: Draw) -> Document:
         if word.startswith("@"):
             entity = _existing(draw, entity, word.strip("@?"))
             drawn |= {} if word.endswith("?") and draw.maybe(0.2) else _naming(operation, entity)
-        elif not word.endswith("?") or draw.maybe(0.25):
+        elif not word.endswith("?") or draw.maybe(0.45 if word in LIMITING else 0.25):
             parameter, _, other = word.removesuffix("?").partition("=")
             values = VALUES[other or parameter]
             drawn[parameter] = values(draw, entity) if callable(values) else draw.pick(*values)
@@ -281,7 +292,7 @@ def _parameters(operation: str, draw: Draw) -> Document:
         draw.account = ROOT
     elif operation.startswith("iam:") and draw.uses("tenants", 0.4 if entity.account in draw.state.tenants else 0.02):
         drawn["Tenant"], draw.account = entity.account, ROOT
-    if draw.maybe(0.25):  # a stranger with a key is not denied: it acts on its own account
+    if draw.maybe(0.06):  # a stranger with a key is not denied: it acts on its own account
         draw.account = draw.pick(ANONYMOUS, draw.existing(issued_keys(draw.state).values(), ANONYMOUS))
     return drawn | {"via": "sigv4" if draw.uses("signatures") else ""}
 
@@ -290,6 +301,7 @@ def _existing(draw: Draw, absent: Entity, need: str) -> Entity:
     (has, operation), of_kind = NEEDS[need], [each for each in draw.state.entities.values() if each.kind == absent.kind]
     fitting = [each for each in of_kind if has(draw, each)]
     draw.needs(fitting, operation.format(absent.kind) if of_kind else f"iam:Create{absent.kind}")
+    draw.needs(of_kind[1:] or draw.maybe(0.85), f"iam:Create{absent.kind}")  # A change must leave the others alone.
     return draw.existing(fitting, absent, *of_kind, share=0.8)
 
 

@@ -214,8 +214,15 @@ def _result(request: Request, principal: Principal, action: str, resource: str) 
     }
 
 
+def _named_actions(principal: Principal) -> list[str]:
+    """Return GetObject, and the actions that a principal's policies name without wildcards."""
+    statements = (each for policy in principal.all_policies for each in policy["Statement"])
+    named = {action for each in statements for action in listed(each.get("Action") or each["NotAction"])}
+    return sorted({"s3:GetObject", *(action for action in named if "*" not in action)})
+
+
 def read_back(state: State) -> Iterator[Step]:
-    """Yield reads of all IAM records, and a call with each issued key and session to see if it is accepted."""
+    """Yield reads of all IAM records and of each user's and role's rights, and a call with each key and session."""
     if state.tenants:
         yield read("iam:ListTenants")
     for account in dict.fromkeys(each.account for each in state.entities.values()):
@@ -223,6 +230,11 @@ def read_back(state: State) -> Iterator[Step]:
         yield Step(0, caller, "iam:GetAccountAuthorizationDetails", Tenant=tenant)
         for user in every(state, account, "User"):
             yield Step(0, caller, "iam:ListAccessKeys", Tenant=tenant, UserName=user.name)
+        for holder in every(state, account, "User", "Role"):
+            actions = _named_actions(of_entity(state, holder))
+            yield Step(
+                0, caller, "iam:SimulatePrincipalPolicy", Tenant=tenant, PolicySourceArn=holder.arn, ActionNames=actions
+            )
         for provider in every(state, account, PROVIDER):
             yield Step(0, caller, f"iam:Get{PROVIDER}", Tenant=tenant, OpenIDConnectProviderArn=provider.arn)
     yield from (Step(0, key_id, "sts:GetCallerIdentity") for key_id in issued_keys(state))

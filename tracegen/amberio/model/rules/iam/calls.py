@@ -17,7 +17,7 @@ from tracegen.amberio.model.principals import (
     principal_of,
     tag_keys,
 )
-from tracegen.amberio.model.request import RULES, Request
+from tracegen.amberio.model.request import RULES, Check, Request
 from tracegen.amberio.model.state import State
 from tracegen.amberio.model.steps import ANONYMOUS, ROOT, Document
 
@@ -108,6 +108,7 @@ def authorize(request: Request, resource: str = "*", entity: Entity | None = Non
         Refusal: The call is denied.
     """
     caller, keys = caller_of(request), keys_of(request, entity)
+    request.checked.append(Check(action or request.step.operation, keys))
     request.require(caller.may(action or request.step.operation, resource, caller.account, keys), DENIED)
     return caller.account
 

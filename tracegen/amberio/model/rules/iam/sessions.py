@@ -29,6 +29,8 @@ from tracegen.amberio.model.state import State
 from tracegen.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Document
 
 HOUR_S: Final = 3600
+CHAIN_MAX: Final = 8
+"""The largest number of roles that can be assumed in a chain, each with the session of the previous one."""
 CLAIMS: Final = "https://aws.amazon.com/"
 _BAD_TOKEN: Final = "400 InvalidIdentityToken"
 
@@ -139,6 +141,7 @@ def _assume(request: Request, caller: Principal, session: Session) -> Document:
     duration_s = _duration_s(request, HOUR_S, HOUR_S if session.roles else role.fields["MaxSessionDuration"])
     limits = tuple(filter(None, (*session.limits, _limit(request, role.account))))
     session = replace(session, account=role.account, roles=(*session.roles, role.id), name=name, limits=limits)
+    request.check(len(session.roles) <= CHAIN_MAX, calls.OVER_QUOTA)
     arn, user_id = _names(request.state, session)
     user, source = {"Arn": arn, "AssumedRoleId": user_id}, session.keys["aws:SourceIdentity"]
     return {**_issue(request, session, duration_s), "AssumedRoleUser": user, "SourceIdentity": source}
