@@ -68,12 +68,13 @@ class Retention(NamedTuple):
 
 @dataclass(frozen=True)
 class Part:
-    """A part of a multipart upload."""
+    """A part of a multipart upload. `algorithm` is that of the checksum which the client sent with it, if any."""
 
     number: int
     body: bytes = field(repr=False)
     etag: str | Chosen
     modified: Moment
+    algorithm: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

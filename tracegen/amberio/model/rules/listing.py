@@ -132,3 +132,16 @@ def read_back(state: State) -> Iterator[Step]:
     for bucket in state.own_buckets.values():
         yield from read_lists(bucket)
         yield read("s3:ListObjectsV2", Bucket=bucket.name, EncodingType="url")
+        yield from _read_pages(bucket)
+
+
+def _read_pages(bucket: Bucket) -> Iterator[Step]:
+    """Yield lists of a bucket in up to four pages each. The number of versions decides if they have a delimiter."""
+    count = sum(map(len, bucket.objects.values()))
+    named = {"Bucket": bucket.name, "EncodingType": "url", "Delimiter": "/" if count % 2 else None}
+    if len(bucket.objects) > 1:
+        yield read("s3:ListObjectsV2", **named, StartAfter="0", MaxKeys=1 + len(bucket.objects) // 4)
+    if bucket.versioning:
+        yield read("s3:ListObjectVersions", **named, MaxKeys=1 + count // 4)
+    if len(bucket.uploads) > 1:
+        yield read("s3:ListMultipartUploads", **named, MaxUploads=1 + len(bucket.uploads) // 4)

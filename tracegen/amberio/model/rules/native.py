@@ -75,8 +75,9 @@ def get_blob(request: Request) -> Document:
     if version is None or version.is_marker:
         request.fail(versions.absence(request, bucket, key, "410 Deleted"))
     versions.check_conditions(request, version)
-    size_bytes, is_partial = len(version.body), request.given("Range", "Start", "End")
-    selected = versions.byte_range(request["Range"] or "0-", size_bytes)[request["Start"] : request["End"]]
+    span = versions.range_in_force(request, version)
+    size_bytes, is_partial = len(version.body), span or request.given("Start", "End")
+    selected = versions.byte_range(span or "0-", size_bytes)[request["Start"] : request["End"]]
     request.require(selected or not is_partial, "416 InvalidRange")
     if body := version.body[selected.start : selected.stop] if request.step.name == "GetBlob" else b"":
         versions.check_customer_key(request, version)
@@ -94,13 +95,15 @@ def get_blob(request: Request) -> Document:
 
 @rule("native:ListBlobs")
 def list_blobs(request: Request) -> list[Document]:
+    """Predict a native list. With `IncludeDeleted`, it shows every delete marker, and any tombstones that are left."""
     prefix = request["Prefix"] if request["Exact"] else normalised(request["Prefix"])
     (name, slash, start), state = prefix.partition("/"), request.state
     if not principal_of(request).is_root:
         bucket = request.require(slash and state.buckets.get(name), DENIED)
         keys = {"s3:prefix": start, "s3:max-keys": request["Limit"]}
-        request.require(is_allowed(request, "s3:ListBucket", bucket, keys=keys), DENIED)
-    found = {
+        for action in ("s3:ListBucket", "s3:ListBucketVersions") if request["IncludeDeleted"] else ("s3:ListBucket",):
+            request.require(is_allowed(request, action, bucket, keys=keys), DENIED)
+    found: dict[str, Document] = {
         f"{each.name}/{key}": {
             "generation": each.generations.get(key, PRESENT),
             "etag": version.etag,
@@ -111,6 +114,10 @@ def list_blobs(request: Request) -> list[Document]:
         for key in each.objects
         if (version := each.current(key))
     }
+    if request["IncludeDeleted"]:
+        known = [f"{each.name}/{key}" for each in (state.outside | state.buckets).values() for key in each.objects]
+        deleted = {"deleted": True, "generation": PRESENT, "size_bytes": 0, "updated_at": PRESENT}
+        found = {**dict.fromkeys([*known, *(each["path"] for each in request.found or ())], deleted), **found}
     return [{"path": path, "deleted": False, **found[path]} for path in sorted(found) if path.startswith(prefix)]
 
 

@@ -100,7 +100,7 @@ def get_object(request: Request) -> Document:
 
 
 def _selected_bytes(request: Request, version: Version) -> Document:
-    size_bytes, number = len(version.body), request["PartNumber"]
+    size_bytes, number, span = len(version.body), request["PartNumber"], versions.range_in_force(request, version)
     fields: dict[str, Any] = checksum_fields(version) if request["ChecksumMode"] else {}
     request.require((number or 1) <= (len(version.parts) or 1), "416 InvalidPartNumber")
     if number and version.parts:
@@ -111,12 +111,12 @@ def _selected_bytes(request: Request, version: Version) -> Document:
         elif len(selected) < size_bytes:
             fields = {}
         fields["PartsCount"] = len(version.parts)
-    elif request["Range"]:
-        selected = request.require(versions.byte_range(request["Range"], size_bytes), "416 InvalidRange")
+    elif span:
+        selected = request.require(versions.byte_range(span, size_bytes), "416 InvalidRange")
         fields = fields if len(selected) == size_bytes else {}
     else:
         selected = range(size_bytes)
-    if selected and (number or request["Range"]):
+    if selected and (number or span):
         fields |= {"HTTPStatus": 206, "ContentRange": f"bytes {selected[0]}-{selected[-1]}/{size_bytes}"}
     return {"Body": version.body[selected.start : selected.stop], "ContentLength": len(selected), **fields}
 
@@ -322,3 +322,12 @@ def read_back(state: State) -> Iterator[Step]:
         for key, own in bucket.objects.items():
             for version in (each for each in own if not each.is_marker):
                 yield from read_version(state, bucket, key, version)
+                yield from _read_parts(bucket, key, version)
+
+
+def _read_parts(bucket: Bucket, key: str, version: Version) -> Iterator[Step]:
+    named = {"Bucket": bucket.name, "Key": key, "VersionId": version.id, "SSECustomerKey": customer_key(version)}
+    if count := len(version.parts):
+        yield read("s3:GetObject", **named, PartNumber=count, ChecksumMode="ENABLED")
+        page = {"PartNumberMarker": count // 2, "MaxParts": 1}
+        yield read("s3:GetObjectAttributes", **named, **page, ObjectAttributes=["ObjectParts", "Checksum"])

@@ -49,8 +49,10 @@ def upload_part(request: Request) -> Document:
     body = versions.body_of(request)
     upload = _upload(request, bucket_of(request), "s3:PutObject")
     versions.check_customer_key(request, upload.version, if_wrong="400 InvalidRequest")
+    if (checksum := upload.version.checksum) and not checksum.is_default:
+        request.check(request["ChecksumAlgorithm"] in (None, checksum.algorithm), "400 InvalidRequest")
     part = _add_part(request, upload, body)
-    return {"ETag": part.etag, **part_checksum(upload.version, body), **upload.version.encryption}
+    return {"ETag": part.etag, **_checksum_of(upload, part), **upload.version.encryption}
 
 
 @rule("s3:UploadPartCopy")
@@ -90,13 +92,15 @@ def complete(request: Request) -> Document:
     bucket = bucket_of(request)
     upload = _upload(request, bucket, "s3:PutObject")
     parts = tuple(upload.parts[number] for number in numbers if number in upload.parts)
-    request.check([part_entry(upload, part) for part in parts] == named, "400 InvalidPart")
+    _check_entries(request, upload)
     request.check(all(len(part.body) >= PART_BYTES_MIN for part in parts[:-1]), "400 EntityTooSmall")
     body = b"".join(part.body for part in parts)
     request.check(request["MpuObjectSize"] in (None, len(body)), "400 InvalidRequest")
     version = replace(
         upload.version, body=body, parts=parts, etag=etag_of_parts(request, parts), modified=request.now()
     )
+    checksum = versions.checksum_fields(version)
+    request.check(request.given(*checksum).items() <= checksum.items(), "400 BadDigest")
     del bucket.uploads[request["UploadId"]]
     version = versions.write(request, bucket, upload.key, version)
     fields = {
@@ -107,7 +111,7 @@ def complete(request: Request) -> Document:
         "Location": PRESENT,
         "ETag": version.etag,
         **fields,
-        **versions.checksum_fields(version),
+        **checksum,
     }
 
 
@@ -137,8 +141,23 @@ def list_parts(request: Request) -> Document:
 
 
 def part_entry(upload: Upload, part: Part) -> Document:
-    """Return the number, ETag and checksum by which a CompleteMultipartUpload request must name a part."""
-    return {"PartNumber": part.number, "ETag": part.etag, **part_checksum(upload.version, part.body)}
+    """Return the number, ETag and checksum by which a CompleteMultipartUpload request names a part."""
+    return {"PartNumber": part.number, "ETag": part.etag, **_checksum_of(upload, part)}
+
+
+def _checksum_of(upload: Upload, part: Part) -> Document:
+    if part.algorithm:
+        return {f"Checksum{part.algorithm}": versions.digest(part.algorithm, part.body)}
+    return part_checksum(upload.version, part.body)
+
+
+def _check_entries(request: Request, upload: Upload) -> None:
+    """Record an error unless a completion names existing parts. It needs their checksums only for a composite one."""
+    is_composite = upload.version.checksum and upload.version.checksum.type == "COMPOSITE"
+    for entry in request["MultipartUpload"]["Parts"]:
+        part = upload.parts.get(entry["PartNumber"])
+        request.check(part and entry.items() <= part_entry(upload, part).items(), "400 InvalidPart")
+        request.check(not is_composite or any(name.startswith("Checksum") for name in entry), "400 InvalidRequest")
 
 
 def _upload(request: Request, bucket: Bucket, action: str) -> Upload:
@@ -161,7 +180,8 @@ def _condition_keys(request: Request, bucket: Bucket, upload: Upload | None) -> 
 def _add_part(request: Request, upload: Upload, body: bytes) -> Part:
     replaced = upload.parts.get(request["PartNumber"])
     check_quota(request, bucket_of(request), len(body) - len(replaced.body if replaced else b""))
-    part = Part(request["PartNumber"], body, versions.etag_of(request, upload.version, body), request.now())
+    etag = versions.etag_of(request, upload.version, body)
+    part = Part(request["PartNumber"], body, etag, request.now(), request["ChecksumAlgorithm"])
     upload.parts[part.number] = part
     return part
 

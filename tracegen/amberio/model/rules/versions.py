@@ -283,17 +283,31 @@ def check_conditions(request: Request, version: Version, prefix: str = "") -> No
     """End the rule with 412 or 304 unless the conditional headers of a read hold (RFC 9110, section 13.2.2).
 
     If `prefix` is "CopySource", the conditions on a copy's source are checked, and the error is always 412. Dates are
-    compared by day, because steps use only the version's own date or that of an earlier day.
+    compared by day, because steps use only the version's own date or that of another day.
     """
     unchanged = FAILED if prefix else "304 NotModified"
     if etag := request[f"{prefix}IfMatch"]:
-        request.require(etag in ("*", version.etag), FAILED)
+        request.require(_is_named(version, etag), FAILED)
     elif since := request[f"{prefix}IfUnmodifiedSince"]:
         request.require(version.modified.day <= since.day, FAILED)
     if etag := request[f"{prefix}IfNoneMatch"]:
-        request.require(etag not in ("*", version.etag), unchanged)
+        request.require(not _is_named(version, etag, is_weak=True), unchanged)
     elif since := request[f"{prefix}IfModifiedSince"]:
         request.require(version.modified.day > since.day, unchanged)
+
+
+def _is_named(version: Version, etags: str | Chosen, *, is_weak: bool = False) -> bool:
+    """Return whether a conditional header names a version. A weak ETag matches only if `is_weak` is true."""
+    if isinstance(etags, Chosen):
+        return etags == version.etag
+    named = (etags.replace("W/", "") if is_weak else etags).split(", ")
+    return etags == "*" or version.etag in (*named, f'"{etags}"')
+
+
+def range_in_force(request: Request, version: Version) -> str | None:
+    """Return a read's Range header, or None if there is none or `IfRange` cancels it (RFC 9110, section 13.1.5)."""
+    header: str | None = request["Range"]
+    return header if request["IfRange"] in (None, version.etag) else None
 
 
 def copy_source(request: Request) -> tuple[Bucket, Version]:

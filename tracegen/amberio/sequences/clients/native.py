@@ -22,11 +22,15 @@ _ROUTES: Final = {
     "GetHealth": ("GET", "healthz"),
     "GetSlot": ("GET", "slots/resolve?path={Bucket}/{Key}"),
 }
-_ARGUMENTS: Final = ("VersionId", "Versioned", "Start", "End", "Prefix", "Limit", "Exact", "Cursor")
+_ARGUMENTS: Final = {
+    **{name: name.lower() for name in ("Versioned", "Start", "End", "Prefix", "Limit", "Exact", "Cursor")},
+    **{"VersionId": "version", "IncludeDeleted": "include_deleted"},
+}
 _HEADERS: Final = {
     "ContentType": "content-type",
     "ContentMD5": "content-md5",
     "Range": "range",
+    "IfRange": "if-range",
     "IfMatch": "if-match",
     "IfNoneMatch": "if-none-match",
     "IfModifiedSince": "if-modified-since",
@@ -56,6 +60,8 @@ async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Rep
                 return Reply(error="a version id that does not begin with the generation that made it")
         if "items" not in reply.document:
             return Reply(reply.document | {"idempotent_replay": None})
+        if len(reply.document["items"]) > parameters.get("Limit", 1000):
+            return Reply(error="a page with more than Limit entries")
         for item in reply.document["items"]:
             time = item.get("updated_at")
             items.append(item | {"updated_at": time and sender.deployment.moment_of(datetime.fromisoformat(time))})
@@ -69,7 +75,7 @@ async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Rep
 async def _request(sender: StepSender, name: str, parameters: Document) -> Response:
     method, path = _ROUTES[name]
     path = path.format(Bucket=parameters.get("Bucket"), Key=quote(parameters.get("Key", "")))
-    query = {each.removesuffix("Id").lower(): _text(parameters[each]) for each in _ARGUMENTS if each in parameters}
+    query = {argument: _text(parameters[each]) for each, argument in _ARGUMENTS.items() if each in parameters}
     headers = {header: _text(parameters[each]) for each, header in _HEADERS.items() if each in parameters}
     body = json.dumps({"owner": parameters["Owner"]}).encode() if name == "PutOwner" else parameters.get("Body", b"")
     target = f"/_/api/v1/{path}?{urlencode(query, quote_via=quote)}".removesuffix("?")

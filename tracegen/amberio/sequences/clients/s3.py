@@ -81,6 +81,8 @@ def operation_model(name: str) -> Any:
 async def _request(sender: StepSender, name: str, parameters: Document) -> Reply:
     operation = operation_model(name)
     extra = (sent := dict(completed(parameters))).pop("Extra", {})
+    if "IfRange" in sent:  # boto3 lacks this header
+        extra = {**extra, "if-range": sent.pop("IfRange")}
     method, target, headers, body = aws.encode(operation, sent)
     for field, value in extra.items():
         if field.startswith("?"):

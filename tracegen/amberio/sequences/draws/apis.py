@@ -47,7 +47,7 @@ def grpc_put(draw: Draw) -> Document:
 
 @draws("grpc:GetObject", "grpc:GetObjectStream", "grpc:HeadObject", weight=1.5, feature="grpc")
 def grpc_get(draw: Draw) -> Document:
-    drawn = _without(objects.get_object(draw), "Response", "PartNumber", "IfModified", "IfUnmodified")
+    drawn = _without(objects.get_object(draw), "Response", "PartNumber", "IfRange", "IfModified", "IfUnmodified")
     has_offset = "=-" not in drawn.get("Range", "") and drawn.get("Range") != "bytes=0-"
     return drawn if has_offset else _without(drawn, "Range")
 
@@ -80,10 +80,10 @@ def _blob(draw: Draw, share: float = 0.9) -> tuple[dict[str, Any], Bucket, Versi
 def change_blob(draw: Draw, share: float = 0.9) -> dict[str, Any]:
     named, bucket, version = _blob(draw, share)
     generation = bucket.generations.get(normalised(named["Key"]))
-    if draw.maybe(0.5 if generation else 0.05):
+    if draw.maybe(0.3 if generation else 0.05):
         named["IfGeneration"] = generation or 999_999
-    else:
-        named |= objects.write_conditions(draw, version)
+    elif draw.maybe(0.35):
+        named[draw.pick("IfMatch", "IfNoneMatch")] = objects.any_etag(draw, version)
     is_versioned = draw.sometimes(True, share=0.1 if bucket.name in draw.state.buckets else 0.4)
     return named | {"Versioned": is_versioned, "is_repeated": draw.maybe(0.1)}
 
@@ -104,7 +104,9 @@ def get_blob(draw: Draw) -> Document:
     spans: list[Document] = [
         {},
         {},
-        {"Range": objects.range_header(draw, version)},
+        objects.range_headers(draw, version),
+        objects.range_headers(draw, version),
+        {"End": last + 1},
         {"Start": first},
         {"Start": first, "End": last + 1},
     ]
@@ -115,7 +117,13 @@ def get_blob(draw: Draw) -> Document:
 def list_blobs(draw: Draw) -> Document:
     named = _blob(draw)[0]
     prefix = named["Bucket"] + draw.pick("", "/", "/", "//a", f"/{named['Key']}")
-    return {"Prefix": prefix, "Limit": draw.sometimes(1, 2), "Exact": draw.sometimes(True), **draw.delays()}
+    return {
+        "Prefix": prefix,
+        "Limit": draw.sometimes(1, 2),
+        "Exact": draw.sometimes(True),
+        "IncludeDeleted": draw.sometimes(True),
+        **draw.delays(),
+    }
 
 
 draws("native:GetSlot", weight=0.4, feature="native")(lambda draw: any_bucket(draw) | {"Key": draw.pick(*KEYS)})

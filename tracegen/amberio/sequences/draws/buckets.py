@@ -6,7 +6,7 @@ from tracegen.amberio.model.access import S3_ARN, tag_set
 from tracegen.amberio.model.principals import account_id
 from tracegen.amberio.model.rules.buckets import NEVER_SET
 from tracegen.amberio.model.rules.lifecycle import COLD_CLASSES
-from tracegen.amberio.model.state import REGION
+from tracegen.amberio.model.state import REGION, Bucket
 from tracegen.amberio.model.steps import ROOT, Document, Moment
 from tracegen.amberio.sequences.draws.access import OWNERSHIPS, acl, any_account
 from tracegen.amberio.sequences.draws.draw import BUCKETS, TAGS, Draw, draws, without_none
@@ -121,28 +121,37 @@ def preview_lifecycle(draw: Draw) -> Document:
     return {"bucket": draw.bucket().name, "in_days": draw.pick(None, 2, 3, 30), "disabled": draw.sometimes(True)}
 
 
-@draws("s3:PutBucketLifecycleConfiguration", weight=3, feature="lifecycle")
+@draws("s3:PutBucketLifecycleConfiguration", weight=6, feature="lifecycle")
 def put_lifecycle(draw: Draw) -> Document:
-    rules = [{"ID": f"rule-{number}", **_lifecycle_rule(draw)} for number in range(draw.rng.randint(1, 3))]
-    return any_bucket(draw) | {"LifecycleConfiguration": {"Rules": rules}}
+    bucket = draw.bucket()
+    rules = [{"ID": f"rule-{number}", **_lifecycle_rule(draw, bucket)} for number in range(draw.rng.randint(1, 3))]
+    return {"Bucket": bucket.name, "LifecycleConfiguration": {"Rules": rules}}
 
 
-def _lifecycle_rule(draw: Draw) -> Document:
-    days, tags = draw.pick(1, 2, 3), tag_set(draw.pick(*TAGS))
-    noncurrent = without_none(NoncurrentDays=days, NewerNoncurrentVersions=draw.sometimes(1, 2))
+def _lifecycle_rule(draw: Draw, bucket: Bucket) -> Document:
+    """Draw a lifecycle rule, preferring the actions and filters that can select some of the bucket's contents."""
+    days, tags = draw.pick(1, 1, 2, 3), tag_set(draw.pick(*TAGS))
+    noncurrent = without_none(NoncurrentDays=days, NewerNoncurrentVersions=draw.sometimes(1, 2, share=0.5))
     filters: list[Document] = [{"Prefix": draw.pick("", "", "a", "a/")}]
     actions: list[Document] = [
         {"Expiration": {"Days": days}},
         {"Expiration": {"Date": draw.day()}},
-        {"NoncurrentVersionExpiration": noncurrent},
+        *(3 if bucket.versioning else 1) * [{"NoncurrentVersionExpiration": noncurrent}],
     ]
-    if draw.maybe():
-        size = {draw.pick("ObjectSizeGreaterThan", "ObjectSizeLessThan"): draw.pick(10, 1000)}
-        filters = [size, {"Tag": tags[0]}, {"And": {"Prefix": "a", **size}}, {"And": {"Prefix": "a", "Tags": tags}}]
+    if draw.maybe(0.4):
+        sizes = (len(each.body) for own in bucket.objects.values() for each in own if each.body)
+        size = {draw.pick("ObjectSizeGreaterThan", "ObjectSizeLessThan"): draw.existing(sizes, 10, 1000)}
+        filters = [
+            size,
+            {"And": {"Prefix": "a", **size}},
+            {"And": {"ObjectSizeGreaterThan": 5, "ObjectSizeLessThan": 1000}},
+        ]
+        if draw.uses("tags", 0.6) or draw.maybe(0.1):
+            filters = [{"Tag": tags[0]}, {"And": {"Prefix": "a", "Tags": tags}}]
     else:
         actions += [
             {"Expiration": {"ExpiredObjectDeleteMarker": True}},
-            {"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": days}},
+            *(3 if bucket.uploads else 1) * [{"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": days}}],
         ]
     if "replication" in draw.state.features:  # what expires as soon as it is written would race with its replication
         actions = [each for each in actions if "Expiration" not in each or "Days" in each["Expiration"]]

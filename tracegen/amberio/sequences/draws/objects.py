@@ -1,5 +1,6 @@
 """Random parameters for S3's objects, uploads and lists. All ways of writing an object share `properties`."""
 
+from dataclasses import replace
 from itertools import accumulate, pairwise
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -8,7 +9,7 @@ from tracegen.amberio.cluster.sim.small_limits import ALL_UNITS, USUAL_UNITS, ne
 from tracegen.amberio.model.access import tag_set
 from tracegen.amberio.model.rules.objects import CUSTOMER_KEYS, customer_key
 from tracegen.amberio.model.rules.uploads import part_entry
-from tracegen.amberio.model.rules.versions import digest
+from tracegen.amberio.model.rules.versions import checksum_fields, digest
 from tracegen.amberio.model.state import PART_BYTES_MIN, Bucket, Upload, Version
 from tracegen.amberio.model.steps import ACCOUNTS, Content, Document, Moment
 from tracegen.amberio.sequences.draws.access import acl, acl_or_document
@@ -59,7 +60,7 @@ def properties(draw: Draw, bucket: Bucket) -> dict[str, Any]:
         drawn["ChecksumAlgorithm"] = draw.pick(*ALGORITHMS)
     if draw.uses("encryption", 0.5):
         drawn |= draw.pick(*ENCRYPTIONS)
-    if draw.uses("acls"):
+    if draw.uses("acls", 0.5):
         drawn |= acl(draw)
     lock_share = 0.3 if "object-lock" in bucket.settings else 0.03
     if draw.uses("object_lock", lock_share):
@@ -73,11 +74,20 @@ def write_conditions(draw: Draw, current: Version | None) -> Document:
     """Draw a write's precondition: `IfNoneMatch`, an `IfMatch` that may fit `current`, or usually none."""
     if not draw.uses("conditions", 0.4):
         return {}
-    return {"IfNoneMatch": "*"} if draw.maybe() else {"IfMatch": _etag(draw, current)}
+    return {"IfNoneMatch": "*"} if draw.maybe() else {"IfMatch": any_etag(draw, current)}
 
 
-def _etag(draw: Draw, version: Version | None) -> object:
+def any_etag(draw: Draw, version: Version | None) -> object:
+    """Draw the value of a conditional header: the version's ETag, another ETag, or `*`."""
     return version.etag if version and version.etag and draw.maybe(0.6) else draw.pick(OTHER_ETAG, OTHER_ETAG, "*")
+
+
+def _etags(draw: Draw, version: Version) -> object:
+    """Draw the value of a read's conditional header, whose ETag may also be weak, unquoted or one of a list."""
+    etag = any_etag(draw, version)
+    if not isinstance(etag, str) or etag == "*":
+        return etag
+    return draw.sometimes(f"W/{etag}", etag.strip('"'), f"{OTHER_ETAG}, {etag}", share=0.4) or etag
 
 
 def _body(draw: Draw, body: Content, algorithm: str | None) -> Document:
@@ -96,13 +106,16 @@ def read_options(draw: Draw, version: Version) -> dict[str, Any]:
     """Draw the SSE-C key and the conditional headers for a read of a version. They are sometimes wrong."""
     drawn: dict[str, Any] = {"SSECustomerKey": _customer_key(draw, version)}
     if draw.uses("conditions", 0.4):
-        for name in draw.some(("IfMatch", "IfNoneMatch", "IfModifiedSince", "IfUnmodifiedSince"), 2):
-            drawn[name] = _etag(draw, version) if "Match" in name else draw.pick(version.modified, Moment(-1))
+        for name in draw.some(("IfMatch", "IfNoneMatch", "IfModifiedSince", "IfUnmodifiedSince")):
+            date = draw.pick(version.modified, version.modified, Moment(-1), Moment(-1), Moment(draw.state.day + 1))
+            drawn[name] = _etags(draw, version) if "Match" in name else date
     return drawn
 
 
 def copy_source(draw: Draw) -> tuple[dict[str, Any], Version]:
     """Draw the source of a copy, and return the request's parameters for it and the source version."""
+    if draw.uses("copies", 0.05) and "origins" not in draw.state.features:
+        draw.needs(len(draw.state.buckets) > 1, "s3:CreateBucket")
     named, version = draw.version()
     options = {f"CopySource{name}": value for name, value in read_options(draw, version).items()}
     return {"CopySource": named, "ExpectedSourceBucketOwner": draw.sometimes(*ACCOUNTS, share=0.05), **options}, version
@@ -133,6 +146,12 @@ def range_header(draw: Draw, version: Version) -> str:
     return "bytes=" + draw.pick(*3 * [f"{first}-{last}"], f"{first}-", f"-{size_bytes - first or size_bytes + 1}")
 
 
+def range_headers(draw: Draw, version: Version) -> Document:
+    """Draw the parameter `Range`, and sometimes an `IfRange` that may cancel it."""
+    if_range = draw.sometimes(version.etag or None, OTHER_ETAG, share=0.2)
+    return {"Range": range_header(draw, version), "IfRange": if_range}
+
+
 @draws("s3:PutObject", weight=20)
 def put_object(draw: Draw) -> Document:
     drawn = properties(draw, bucket := draw.bucket())
@@ -156,7 +175,7 @@ def copy_object(draw: Draw) -> Document:
 def get_object(draw: Draw) -> Document:
     drawn, version = draw.version()
     if draw.maybe(0.4):
-        drawn["Range"] = range_header(draw, version)
+        drawn |= range_headers(draw, version)
     elif draw.maybe(0.5 if version.parts else 0.05):
         drawn["PartNumber"] = draw.rng.randint(1, len(version.parts) + 2)
     if draw.uses("metadata", 0.1):
@@ -166,7 +185,7 @@ def get_object(draw: Draw) -> Document:
 
 @draws("s3:GetObjectAttributes", weight=2)
 def get_attributes(draw: Draw) -> Document:
-    named, version = draw.version()
+    named, version = draw.version_with(lambda each: each.parts) if draw.uses("uploads", 0.6) else draw.version()
     return named | {
         "ObjectAttributes": draw.some(("ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"), 5),
         "MaxParts": draw.sometimes(1, 2),
@@ -183,7 +202,8 @@ def _bypass(draw: Draw) -> Document:
 def delete_object(draw: Draw) -> Document:
     drawn, version = draw.version()
     if "VersionId" not in drawn and draw.uses("conditions", 0.5):
-        drawn |= draw.pick({"IfMatch": _etag(draw, version)}, {"IfMatchSize": len(version.body) + draw.pick(0, 1)})
+        conditions = {"IfMatch": any_etag(draw, version), "IfMatchSize": len(version.body) + draw.pick(0, 0, 1)}
+        drawn |= {name: conditions[name] for name in draw.some(list(conditions))}
     return {**drawn, **_bypass(draw)}
 
 
@@ -200,9 +220,11 @@ def delete_objects(draw: Draw) -> Document:
         if (own := bucket.objects.get(key)) and (empties or draw.maybe(0.4)):
             entries += [{"Key": key, "VersionId": each.id} for each in (own if empties else draw.some(own))]
         else:
-            entries.append(
-                without_none(Key=key, ETag=_etag(draw, bucket.current(key)) if draw.uses("conditions") else None)
-            )
+            current = bucket.current(key)
+            etag = any_etag(draw, current) if draw.uses("conditions", 0.5) else None
+            has_size = draw.uses("conditions", 0.2) and "origins" not in draw.state.features
+            size_bytes = draw.pick(0, len(current.body) if current else 1) if has_size else None
+            entries.append(without_none(Key=key, ETag=etag, Size=size_bytes))
     return {"Bucket": bucket.name, "Delete": without_none(Objects=entries, Quiet=draw.sometimes(True)), **_bypass(draw)}
 
 
@@ -258,7 +280,7 @@ def _part(draw: Draw) -> tuple[dict[str, Any], Upload]:
     named, upload, _ = _upload(draw)
     draw.needs(not _is_full(upload) or draw.maybe(0.3), "s3:CompleteMultipartUpload")
     following = min(set(range(1, len(upload.parts) + 2)) - upload.parts.keys())
-    number = following if draw.maybe(0.75) else draw.pick(1, 9, 10, 10_000)
+    number = following if draw.maybe(0.65) else draw.pick(1, following + 1, 9, 10, 10_000)
     named |= {"PartNumber": number, "SSECustomerKey": _customer_key(draw, upload.version)}
     return named | _repeated(draw, upload), upload
 
@@ -295,6 +317,9 @@ def create_upload(draw: Draw) -> Document:
 def upload_part(draw: Draw) -> Document:
     named, upload = _part(draw)
     algorithm = upload.version.checksum.algorithm if upload.version.checksum else None
+    is_free = not upload.version.checksum or upload.version.checksum.is_default
+    if draw.maybe(0.4 if is_free else 0.1):
+        algorithm = draw.sometimes(*ALGORITHMS, share=0.6)
     return {**named, **_body(draw, _part_content(draw, upload), algorithm), "ChecksumAlgorithm": algorithm}
 
 
@@ -316,6 +341,11 @@ def complete_upload(draw: Draw) -> Document:
     parts = [part for _, part in sorted(upload.parts.items()) if draw.maybe(0.93)]
     parts = [part for part in parts if len(part.body) >= PART_BYTES_MIN or part is parts[-1] or draw.maybe(0.3)]
     entries = [{**part_entry(upload, part), **({"ETag": OTHER_ETAG} if draw.maybe(0.03) else {})} for part in parts]
+    if draw.maybe(0.2):
+        entries = [{name: each[name] for name in ("PartNumber", "ETag")} for each in entries]
+    if parts and draw.uses("checksums", 0.5):
+        summed = tuple(parts if draw.maybe(0.8) else parts[:1])
+        named |= checksum_fields(replace(upload.version, parts=summed, body=b"".join(part.body for part in summed)))
     return named | {
         "MultipartUpload": {"Parts": entries[::-1] if draw.maybe(0.05) else entries},
         "MpuObjectSize": draw.sometimes(sum(len(part.body) for part in parts), 3, share=0.15),
