@@ -145,26 +145,34 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- objects
     "versioning": Feature(VERSIONS | PROPERTIES | RIGHTS, 0.6, prepare=("s3:PutBucketVersioning",)),
     "uploads": Feature(
-        OBJECTS, 0.5, prepare=("s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
+        OBJECTS | RIGHTS, 0.5, prepare=("s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
     ),
     "copies": Feature(OBJECTS | RIGHTS, 0.5),
     "large_bodies": Feature(BODIES, 0.6),
     "awkward_keys": Feature(VERSIONS),
-    "metadata": Feature(PROPERTIES),
+    "metadata": Feature(PROPERTIES, wants=("copies", "uploads", "forms")),
     "tags": Feature(PROPERTIES | RIGHTS, 0.5),
-    "checksums": Feature(BODIES | PROPERTIES),
-    "conditions": Feature(VERSIONS),
-    "encryption": Feature(BODIES | PROPERTIES),
-    "object_lock": Feature(VERSIONS | PROPERTIES, prepare=("s3:PutObjectLockConfiguration",), wants=("versioning",)),
+    "checksums": Feature(BODIES | PROPERTIES, wants=("copies", "uploads")),
+    "conditions": Feature(VERSIONS, wants=("copies", "uploads", "native", "versioning")),
+    "encryption": Feature(BODIES | PROPERTIES, wants=("copies", "uploads", "native")),
+    "object_lock": Feature(
+        VERSIONS | PROPERTIES | RIGHTS,
+        prepare=("s3:PutObjectLockConfiguration", "s3:PutObject", "s3:PutObjectRetention", "s3:DeleteObject"),
+        wants=("versioning",),
+    ),
     "select": Feature(BODIES, 0.3),
     "invalid_input": Feature(BUCKETS),
     # -- access
-    "policies": Feature(RIGHTS, prepare=("s3:PutBucketPolicy",)),
-    "acls": Feature(RIGHTS | PROPERTIES, prepare=("s3:PutBucketAcl",)),
+    "policies": Feature(
+        RIGHTS, prepare=("s3:PutBucketPolicy",), wants=("copies", "uploads", "tags", "object_lock", "native")
+    ),
+    "acls": Feature(
+        RIGHTS | PROPERTIES, prepare=("s3:PutBucketAcl", "s3:PutPublicAccessBlock", "s3:PutObject", "s3:GetObject")
+    ),
     "users": Feature(RIGHTS, 0.5, prepare=("iam:PutUserPolicy", "iam:CreateAccessKey")),
     "groups": Feature(RIGHTS, prepare=("iam:AddUserToGroup", "iam:PutGroupPolicy"), wants=("users",)),
-    "managed_policies": Feature(RIGHTS, prepare=("iam:CreatePolicy", "iam:AttachUserPolicy"), wants=("users",)),
-    "sessions": Feature(RIGHTS, prepare=("sts:AssumeRole",)),
+    "managed_policies": Feature(RIGHTS, prepare=("iam:CreatePolicyVersion", "iam:AttachUserPolicy"), wants=("users",)),
+    "sessions": Feature(RIGHTS, prepare=("iam:PutRolePolicy", "sts:AssumeRole")),
     "web_identity": Feature(
         RIGHTS, sections={"access": {"oidc_issuers": list(ISSUERS)}}, prepare=("sts:AssumeRoleWithWebIdentity",)
     ),
@@ -199,7 +207,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- other APIs
     "forms": Feature(PROPERTIES | RIGHTS, 0.3),
     "grpc": Feature(OBJECTS, 0.3, {"grpc": {"enabled": True}}),
-    "native": Feature(OBJECTS | RIGHTS, prepare=("native:PutBlob",)),
+    "native": Feature(OBJECTS | RIGHTS, prepare=("native:PutBlob", "native:GetBlob", "native:DeleteBlob")),
     "outside_buckets": Feature(BUCKETS | RIGHTS, 0.5, needs=("native",)),
     # -- administration
     "volumes": Feature(VOLUMES, 0.3, prepare=("admin:CreateVolume", "admin:WriteVolume", "admin:CreateSnapshot")),

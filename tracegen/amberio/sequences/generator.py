@@ -51,6 +51,9 @@ KEPT_SHARE: Final = 0.5
 """The probability of keeping a drawn request for which the model predicts an error."""
 KEPT_IF_ABSENT_SHARE: Final = 0.1
 """The probability of keeping a request that is predicted to fail with 404, as most do early in a run."""
+KEPT_IF_IDLE_SHARE: Final = 0.2
+"""The probability of keeping a request that changes nothing, or reads a setting again within `IDLE_STEPS` steps."""
+IDLE_STEPS: Final = 15
 
 KINDS_OF_A_WRITE: Final = 6
 """The approximate number of kinds of trace events that a write causes."""
@@ -201,10 +204,21 @@ class Generator:
 
 
 def _is_kept(draw: Draw, step: Step) -> bool:
-    if step.api == "fault" or (prediction := predict(draw.state, step)).state:
+    if step.api == "fault":
         return not draw.must_fail
+    if (prediction := predict(draw.state, step)).state:
+        is_idle = step.api in ("s3", "iam") and not step.is_concurrent and _is_idle(draw, step, prediction.state)
+        return not draw.must_fail and (not is_idle or draw.maybe(KEPT_IF_IDLE_SHARE))
     is_absent = any(error.startswith("404") for error in prediction.errors)
     return step.api != "operator" and draw.maybe(KEPT_IF_ABSENT_SHARE if is_absent else KEPT_SHARE)
+
+
+def _is_idle(draw: Draw, step: Step, after: State) -> bool:
+    """Return whether a successful step on settings changes nothing, or repeats one of the latest reads."""
+    if not is_read(step.name):
+        return after == draw.state and not step.name.startswith("DeleteObject")
+    latest = ((each.operation, each.parameters) for each in draw.earlier[-IDLE_STEPS:])
+    return "Object" not in step.name and (step.operation, step.parameters) in latest
 
 
 def _are_atomic(one: str, other: str) -> bool:

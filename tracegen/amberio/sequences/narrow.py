@@ -33,6 +33,8 @@ BACKGROUND: Final = {
     "reads_after_writes": 0.3,
     "large_bodies": 0.35,
     "versioning": 0.25,
+    **dict.fromkeys(("metadata", "checksums", "conditions"), 0.35),  # These add parameters, but no steps.
+    **dict.fromkeys(("tags", "encryption"), 0.1),
     "faults": 0.7,
 }
 """The probability that a run gets each of these features, which change what most other features do."""

@@ -68,7 +68,7 @@ def put_versioning(draw: Draw) -> Document:
     return any_bucket(draw) | {"VersioningConfiguration": {"Status": draw.pick("Enabled", "Enabled", "Suspended")}}
 
 
-@draws("s3:PutBucketEncryption", weight=1.5, feature="encryption")
+@draws("s3:PutBucketEncryption", weight=4, feature="encryption")
 def put_encryption(draw: Draw) -> Document:
     default = draw.pick(
         {"SSEAlgorithm": "AES256"}, without_none(SSEAlgorithm="aws:kms", KMSMasterKeyID=draw.pick(None, "payroll"))
@@ -82,6 +82,8 @@ def put_encryption(draw: Draw) -> Document:
 
 @draws("s3:PutObjectLockConfiguration", weight=1.5, feature="object_lock")
 def put_lock(draw: Draw) -> Document:
+    if draw.uses("versioning", 0.9):
+        draw.needs(any(each.versioning == "Enabled" for each in draw.state.buckets.values()), "s3:PutBucketVersioning")
     rule = draw.sometimes({"DefaultRetention": {"Mode": draw.pick(*MODES), "Days": draw.pick(1, 2)}}, share=0.6)
     return any_bucket(draw) | {"ObjectLockConfiguration": without_none(ObjectLockEnabled="Enabled", Rule=rule)}
 

@@ -15,7 +15,7 @@ AGREED_SETTINGS: Final = ("healing.tombstone_grace_s", "encryption.rotation_grac
 CODES: Final = ("none", "rs 2+1", "rs 4+2", "replication 2", "lrc 4+2+2")
 
 
-@draws("operator:PassDays", weight=2, feature="days")
+@draws("operator:PassDays", weight=5, feature="days")
 def pass_days(draw: Draw) -> Document:
     return {"days": draw.pick(1, 1, 1, 2, 5)}
 
