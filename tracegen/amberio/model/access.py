@@ -122,8 +122,7 @@ def is_allowed(
         version = None
     existing = {EXISTING_TAG + name: value for name, value in (version.tags if version else {"": ""}).items()}
     keys = {**(condition_keys(request) if keys is None else keys), **existing}
-    request.checked.append(Check(action, keys))
-    return principal.may(
+    may_act = principal.may(
         action,
         f"{S3_ARN}{bucket.name}" if key is None else f"{S3_ARN}{bucket.name}/{key}",
         bucket.owner,
@@ -131,6 +130,8 @@ def is_allowed(
         policy=policy and bound(policy, bucket.bindings),
         is_granted=_is_granted(principal.account, action, bucket, version),
     )
+    request.checked.append(Check(action, keys, may_act))
+    return may_act
 
 
 def condition_keys(request: Request, inherited_tags: Mapping[str, str] | None = None) -> dict[str, Any]:

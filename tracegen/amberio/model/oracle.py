@@ -10,7 +10,7 @@ from dataclasses import is_dataclass
 from typing import Any, NamedTuple
 
 from tracegen.amberio.model.patterns import Learned, difference
-from tracegen.amberio.model.request import RULES, Request
+from tracegen.amberio.model.request import RULES, Check, Request
 from tracegen.amberio.model.rules.limits import EXCEEDED
 from tracegen.amberio.model.rules.table import JOBS, READ_BACKS
 from tracegen.amberio.model.state import State
@@ -37,6 +37,7 @@ class Prediction(NamedTuple):
         document: The pattern of the successful response, or a `Reply` with an error that follows the step's effect.
         otherwise: An alternative state before the step, which is tried if the response does not match.
         has_choice: Whether the rule called `Request.either`, and so has a second prediction.
+        checked: The permissions that the rule has checked.
     """
 
     errors: Sequence[str]
@@ -44,6 +45,7 @@ class Prediction(NamedTuple):
     document: object = None
     otherwise: State | None = None
     has_choice: bool = False
+    checked: Sequence[Check] = ()
 
 
 class Observation(NamedTuple):
@@ -74,8 +76,12 @@ def predict(state: State, step: Step, attempt: str = "", choice: bool = False, f
     request = Request(state if rule.is_read else state.copy(), step, attempt, choice, found)
     document = request.try_apply()
     if request.errors:
-        return Prediction(request.errors + request.optional_errors, otherwise=request.otherwise)
-    return Prediction(request.optional_errors, request.state, document, request.otherwise, request.has_choice)
+        return Prediction(
+            request.errors + request.optional_errors, otherwise=request.otherwise, checked=request.checked
+        )
+    return Prediction(
+        request.optional_errors, request.state, document, request.otherwise, request.has_choice, request.checked
+    )
 
 
 def predictions(state: State, step: Step, attempt: str = "", found: Any = None) -> list[Prediction]:
@@ -150,7 +156,9 @@ class Oracle:
         The caller must observe each response before it takes the next step. Iteration ends when one state is left.
         """
         for step in self.read_back():
-            first, *others = (predict(state, step)._replace(state=None, otherwise=None) for state in self.states)
+            first, *others = (
+                predict(state, step)._replace(state=None, otherwise=None, checked=()) for state in self.states
+            )
             if not others:
                 return
             if any(each != first for each in others):
@@ -181,7 +189,7 @@ class Oracle:
         return [after for each in allowed for after in self._matching(state, step, reply, each)]
 
     def _matching(self, state: State, step: Step, reply: Reply, prediction: Prediction) -> list[State]:
-        errors, after, document, otherwise, _ = prediction
+        errors, after, document, otherwise, *_ = prediction
         if after and isinstance(document, Reply):  # an error after the effect, which may also come before it
             if reply.error == document.error:
                 return [after, otherwise or state] if otherwise or reply.error in errors else [after]

@@ -18,7 +18,7 @@ The bare prefix among a request's condition keys means that the tags are not loo
 a condition on tags holds in a Deny statement, and fails in an Allow statement.
 """
 WAIVED: Final = "waived"
-"""The entry among a request's condition keys that lists the prefixes of keys which are decided in the caller's favour."""
+"""The entry among a request's condition keys with the prefixes of those that are decided in the caller's favour."""
 _ORDERS: Final = {
     "Equals": operator.eq,
     "LessThan": operator.lt,

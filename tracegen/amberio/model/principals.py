@@ -123,8 +123,9 @@ def authorize_admin(request: Request, action: str = "") -> None:
 
     The default action is the name of the request's operation. Only the operator's account has such rights.
     """
-    request.checked.append(Check(action or request.step.operation, {}))
-    request.require(principal_of(request).may(action or request.step.operation, "*", ROOT), DENIED)
+    action = action or request.step.operation
+    request.checked.append(check := Check(action, {}, principal_of(request).may(action, "*", ROOT)))
+    request.require(check.is_allowed, DENIED)
 
 
 def principal_of(request: Request) -> Principal:

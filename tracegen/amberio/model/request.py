@@ -29,10 +29,11 @@ class Refusal(Exception):
 
 
 class Check(NamedTuple):
-    """A permission that a request needs: an IAM action, and the values of the condition keys that the request sets."""
+    """A check of a permission: the IAM action, the condition keys that the request sets, and the decision."""
 
     action: str
     keys: Document
+    is_allowed: bool
 
 
 class Request:

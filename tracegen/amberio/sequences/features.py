@@ -147,7 +147,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "uploads": Feature(
         OBJECTS | RIGHTS, 0.5, prepare=("s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
     ),
-    "copies": Feature(OBJECTS | RIGHTS, 0.5),
+    "copies": Feature(OBJECTS | RIGHTS, 0.5, wants=("metadata", "tags", "encryption", "versioning")),
     "large_bodies": Feature(BODIES, 0.6),
     "awkward_keys": Feature(VERSIONS),
     "metadata": Feature(PROPERTIES, wants=("copies", "uploads", "forms")),

@@ -4,13 +4,14 @@ import importlib
 import pkgutil
 import random
 import re
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import accumulate
 from typing import Any, Final
 
 from tracegen.amberio.model.oracle import predict
-from tracegen.amberio.model.request import is_read
+from tracegen.amberio.model.request import Check, is_read
 from tracegen.amberio.model.rules.recovery import INTERRUPTIBLE, is_at_origin, is_interruptible
 from tracegen.amberio.model.state import State
 from tracegen.amberio.model.steps import ACCOUNTS, ROOT, Step
@@ -52,8 +53,15 @@ KEPT_SHARE: Final = 0.5
 KEPT_IF_ABSENT_SHARE: Final = 0.1
 """The probability of keeping a request that is predicted to fail with 404, as most do early in a run."""
 KEPT_IF_IDLE_SHARE: Final = 0.2
-"""The probability of keeping a request that changes nothing, or reads a setting again within `IDLE_STEPS` steps."""
-IDLE_STEPS: Final = 15
+"""The probability of keeping a request for a setting that has no effect, or recurs within `IDLE_STEPS` steps."""
+IDLE_STEPS: Final = 6
+KEPT_WITH_POLICIES_SHARE: Final = 0.5
+"""A further factor in runs with bucket policies, unless the caller has some of a request's permissions but not all.
+
+Only such a request shows that the server has forgotten one of several checks.
+"""
+RECALLED_CHECKS: Final = 200
+"""The number of the latest checks of permissions from which policies are drawn."""
 
 KINDS_OF_A_WRITE: Final = 6
 """The approximate number of kinds of trace events that a write causes."""
@@ -76,7 +84,8 @@ class Generator:
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
         self._count = count
         self._drawn = 0
-        self._earlier: list[Step] = []
+        self._checked = deque[Check](maxlen=RECALLED_CHECKS)
+        self._latest = deque[str](maxlen=IDLE_STEPS)
         self._keys: Sequence[str] = ()
         self._postponed: list[str] = []
         self._recent: dict[str, Any] = {}
@@ -123,7 +132,7 @@ class Generator:
         kinds = KINDS_OF_A_WRITE + KINDS_OF_A_SHIPMENT * is_at_origin(state, bucket)
         at_event = rng.randint(1, 2 if is_read(first.name) else kinds)
         step = self.draw_step(draw, draw.pick("s3:PutObject", "s3:PutObject", "s3:DeleteObject"))
-        return self._record(step.but(is_concurrent=True, at_event=at_event)) if _is_kept(draw, step) else None
+        return self._record(step.but(is_concurrent=True, at_event=at_event)) if self._is_kept(draw, step) else None
 
     def _with_last_writes(self, state: State, rng: random.Random, action: Step) -> list[Step]:
         """Return the group for a recorded step: the step alone, or concurrent writes and then a sudden LoseSite."""
@@ -174,12 +183,35 @@ class Generator:
                 continue
             if rival:
                 step = step.but(is_concurrent=True)
-            if (not rival or _may_race(step)) and _is_kept(draw, step):
+            if (not rival or _may_race(step)) and self._is_kept(draw, step):
                 return self._record(step)
+
+    def _is_kept(self, draw: Draw, step: Step) -> bool:
+        """Decide whether to take a candidate step, by how much its predicted outcome can show."""
+        if step.api == "fault":
+            return not draw.must_fail
+        prediction = predict(draw.state, step)
+        self._checked += prediction.checked
+        if draw.must_fail if prediction.state else step.api == "operator":
+            return False
+        if {each.is_allowed for each in prediction.checked} == {True, False}:
+            return True
+        if not draw.rival and draw.uses("policies", 1 - KEPT_WITH_POLICIES_SHARE):
+            return False
+        if prediction.state:
+            return not self._is_idle(step, draw.state, prediction.state) or draw.maybe(KEPT_IF_IDLE_SHARE)
+        is_absent = any(error.startswith("404") for error in prediction.errors)
+        return draw.maybe(KEPT_IF_ABSENT_SHARE if is_absent else KEPT_SHARE)
+
+    def _is_idle(self, step: Step, before: State, after: State) -> bool:
+        """Return whether a step concerns settings or identities, and changes nothing or repeats a recent operation."""
+        if step.api not in ("s3", "iam") or step.is_concurrent or re.search("Object(?!Lock)|Part|Upload", step.name):
+            return False
+        return step.operation in self._latest or (not is_read(step.name) and after == before)
 
     def _record(self, step: Step) -> Step:
         self._drawn = step.number
-        self._earlier.append(step)
+        self._latest.append(step.operation)
         self._recent |= step.parameters
         return step
 
@@ -190,7 +222,7 @@ class Generator:
             Prerequisite: A step of another operation should come first.
         """
         drawn, (api, name) = DRAWS[operation], operation.split(":")
-        draw.earlier = self._earlier
+        draw.checked = self._checked
         arguments = dict(drawn.parameters(draw))
         if api in ("operator", "fault"):
             return Step(self._drawn + 1, ROOT, operation, **arguments)
@@ -201,24 +233,6 @@ class Generator:
         if not is_read(name) and draw.uses("retries", 0.25):
             arguments["is_repeated"] = True
         return Step(self._drawn + 1, caller(draw), operation, **arguments)
-
-
-def _is_kept(draw: Draw, step: Step) -> bool:
-    if step.api == "fault":
-        return not draw.must_fail
-    if (prediction := predict(draw.state, step)).state:
-        is_idle = step.api in ("s3", "iam") and not step.is_concurrent and _is_idle(draw, step, prediction.state)
-        return not draw.must_fail and (not is_idle or draw.maybe(KEPT_IF_IDLE_SHARE))
-    is_absent = any(error.startswith("404") for error in prediction.errors)
-    return step.api != "operator" and draw.maybe(KEPT_IF_ABSENT_SHARE if is_absent else KEPT_SHARE)
-
-
-def _is_idle(draw: Draw, step: Step, after: State) -> bool:
-    """Return whether a successful step on settings changes nothing, or repeats one of the latest reads."""
-    if not is_read(step.name):
-        return after == draw.state and not step.name.startswith("DeleteObject")
-    latest = ((each.operation, each.parameters) for each in draw.earlier[-IDLE_STEPS:])
-    return "Object" not in step.name and (step.operation, step.parameters) in latest
 
 
 def _are_atomic(one: str, other: str) -> bool:

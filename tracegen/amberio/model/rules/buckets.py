@@ -8,10 +8,13 @@ from tracegen.amberio.model import access
 from tracegen.amberio.model.access import S3_ARN, authorized_bucket, is_allowed, tag_set
 from tracegen.amberio.model.patterns import Unordered
 from tracegen.amberio.model.policies import is_public
-from tracegen.amberio.model.principals import DENIED, account_id, bind, principal_of
+from tracegen.amberio.model.principals import DENIED, account_id, bind, issued_keys, principal_of
 from tracegen.amberio.model.request import Request, read, rule
 from tracegen.amberio.model.state import REGION, Bucket, State
 from tracegen.amberio.model.steps import ACCOUNTS, ANONYMOUS, Document, Step
+
+PROBED_KEYS_MAX: Final = 6
+"""The number of access keys and sessions whose rights in each bucket are read back."""
 
 
 @rule("s3:CreateBucket")
@@ -266,7 +269,8 @@ for _name in NEVER_SET:
 def read_back(state: State) -> Iterator[Step]:
     """Yield reads of the list of buckets and of each bucket's settings.
 
-    For a bucket with a policy, further reads show which accounts may learn that a key is missing.
+    For a bucket with a policy, further reads show which accounts may learn that a key is missing. Others show
+    which of the latest access keys and sessions may list a bucket, and read an object.
     """
     yield read("s3:ListBuckets")
     for bucket in state.buckets.values():
@@ -276,3 +280,7 @@ def read_back(state: State) -> Iterator[Step]:
             yield read(f"s3:Get{name}", Bucket=bucket.name)
         for account, key in product(ACCOUNTS, ("a/x", "x")) if "policy" in bucket.settings else ():
             yield Step(0, account, "s3:HeadObject", Bucket=bucket.name, Key=key, Extra={"?prefix": "a/x"})
+        for caller in () if bucket.origin else [*issued_keys(state)][-PROBED_KEYS_MAX:]:
+            yield Step(0, caller, "s3:HeadBucket", Bucket=bucket.name)
+            for key in [*filter(bucket.current, bucket.objects)][:1]:
+                yield Step(0, caller, "s3:HeadObject", Bucket=bucket.name, Key=key)

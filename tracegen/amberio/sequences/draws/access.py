@@ -7,7 +7,7 @@ from tracegen.amberio.model.identities import policy_of
 from tracegen.amberio.model.principals import account_id, canonical_id, iam_arn, is_in_service, issued_keys
 from tracegen.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Caller, Chosen, Document
 from tracegen.amberio.sequences.draws.draw import Draw, draws
-from tracegen.amberio.sequences.draws.statements import or_malformed, recent_checks, s3_statement, whole_bucket
+from tracegen.amberio.sequences.draws.statements import or_malformed, s3_statement, whole_bucket
 
 GRANTEES: Final = (ALL_USERS, AUTHENTICATED, *map(canonical_id, ACCOUNTS))
 OWNERSHIPS: Final = ("BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter")
@@ -59,13 +59,13 @@ def principal(draw: Draw) -> object:
     return "*" if draw.maybe() else {"AWS": draw.pick(iam_arn(account), account_id(account), account)}
 
 
-@draws("s3:PutBucketPolicy", weight=14, feature="policies")
+@draws("s3:PutBucketPolicy", weight=10, feature="policies")
 def put_policy(draw: Draw) -> Document:
     """Draw the parameters of PutBucketPolicy. The policy grants much, and usually makes exceptions."""
-    name, checks = draw.bucket().name, recent_checks(draw)
+    name = draw.bucket().name
     statements = [
-        {"Principal": principal(draw), **s3_statement(draw, checks, effect, name)}
-        for effect in draw.some(("Allow", "Allow", "Deny", "Deny"), 4)
+        {"Principal": principal(draw), **s3_statement(draw, effect, name)}
+        for effect in draw.some(("Allow", "Allow", "Deny", "Deny", "Deny"), 4)
     ]
     if all(each["Effect"] == "Deny" for each in statements) or draw.maybe(0.25):
         grantees = {"Service": "cloudtrail.amazonaws.com"} if draw.maybe(0.1) else principal(draw)

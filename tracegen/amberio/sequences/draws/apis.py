@@ -99,7 +99,7 @@ def put_blob(draw: Draw) -> Document:
 @draws("native:GetBlob", weight=5, feature="native")
 @draws("native:HeadBlob", feature="native")
 def get_blob(draw: Draw) -> Document:
-    named, _, version = _blob(draw)
+    named, _, version = _blob(draw, 0.6)
     first, last = objects.offsets(draw, version)
     spans: list[Document] = [
         {},

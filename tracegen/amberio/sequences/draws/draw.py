@@ -8,6 +8,7 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
+from tracegen.amberio.model.request import Check
 from tracegen.amberio.model.rules.origins import is_offered
 from tracegen.amberio.model.rules.select import FORMATS, PLAIN_LINES, Records
 from tracegen.amberio.model.state import INLINE_BYTES_MAX, Bucket, State, Version
@@ -80,8 +81,8 @@ class Draw:
         self._recent = recent if recent and self.uses("locality", 0.8) else {}
         self.must_fail = False
         """Whether the generator may keep the step only if the model predicts an error."""
-        self.earlier: Sequence[Step] = ()
-        """The steps of the run so far."""
+        self.checked: Sequence[Check] = ()
+        """The permissions that the latest requests have needed."""
 
     def maybe(self, share: float = 0.5) -> bool:
         """Return True with probability `share`."""
@@ -154,7 +155,7 @@ class Draw:
         """
         key = self.key(bucket := self.bucket())
         named: dict[str, Any] = {"Bucket": bucket.name, "Key": key}
-        if self.maybe(0.5 if bucket.versioning else 0.05):
+        if self.maybe(0.5 if bucket.versioning else 0.15):
             named["VersionId"] = self.existing(
                 (each.id for each in bucket.objects.get(key, ())), "null", "999999999999999"
             )

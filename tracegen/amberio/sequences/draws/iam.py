@@ -22,7 +22,7 @@ from tracegen.amberio.model.rules.iam.sessions import CLAIMS
 from tracegen.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Chosen, Document, Moment
 from tracegen.amberio.sequences.draws.access import TENANTS, any_account, principal
 from tracegen.amberio.sequences.draws.draw import TAGS, Draw, draws
-from tracegen.amberio.sequences.draws.statements import or_malformed, recent_checks, s3_statement, some_actions
+from tracegen.amberio.sequences.draws.statements import or_malformed, s3_statement, some_actions
 
 NAMES: Final = ("a", "a", "A", "b")
 """The names of IAM entities. They overlap with object keys, so that `${aws:username}` matches some objects."""
@@ -65,8 +65,7 @@ COMPARISONS: Final = (
 
 def identity_policy(draw: Draw) -> Document:
     """Draw a policy for a user, group, role or session. It allows most of what the run does, but not all."""
-    checks = recent_checks(draw)
-    statements: list[Document] = [some_actions(draw, checks, draw.pick("Allow", "Deny")) | {"Resource": "*"}]
+    statements: list[Document] = [some_actions(draw, draw.pick("Allow", "Deny")) | {"Resource": "*"}]
     if statements[0]["Effect"] == "Deny":
         statements = [*EVERYTHING["Statement"], *(statements if draw.maybe(0.6) else ())]
     for effect in draw.some(("Allow", "Deny", "Deny"), 2):
@@ -75,7 +74,7 @@ def identity_policy(draw: Draw) -> Document:
             {"Action": "iam:*", "Resource": "arn:aws:iam::*:" + draw.pick("user/${aws:username}", "*/staff/*")},
             {"Action": "iam:*", "Condition": draw.pick(*IAM_CONDITIONS)},
         )
-        of_s3 = s3_statement(draw, checks, effect, draw.existing(draw.state.own_buckets, "*", share=0.4))
+        of_s3 = s3_statement(draw, effect, draw.existing(draw.state.own_buckets, "*", share=0.4))
         statements.append(of_s3 if draw.maybe(0.6) else {"Effect": effect, "Resource": "*", **other})
     return policy_of(*statements)
 
@@ -89,8 +88,9 @@ def _trust(draw: Draw, role: Entity) -> Document | str:
 
 
 def _managed(draw: Draw, entity: Entity) -> str:
-    own = (each.arn for each in every(draw.state, entity.account, "Policy"))
-    return draw.existing(own, draw.pick(*BUILT_IN, arn_of(ROOT, "Policy", "a")), ADMINISTRATOR, share=0.6)
+    own = [each.arn for each in every(draw.state, entity.account, "Policy")]
+    draw.needs(own or draw.maybe(0.6), "iam:CreatePolicy")
+    return draw.existing(own, draw.pick(*BUILT_IN, arn_of(ROOT, "Policy", "a")), ADMINISTRATOR, share=0.75)
 
 
 def _claims(draw: Draw, _: Entity) -> Document:

@@ -47,13 +47,13 @@ ENCRYPTIONS: Final[tuple[Document, ...]] = (
 def properties(draw: Draw, bucket: Bucket) -> dict[str, Any]:
     """Draw the parameters that all writes of a new version share, such as key, metadata, tags and encryption."""
     drawn: dict[str, Any] = {"Bucket": bucket.name, "Key": draw.key(bucket, 0.4)}
-    if draw.uses("metadata", 0.6):
+    if draw.uses("metadata", 0.75):
         drawn |= {name: draw.sometimes(*values) for name, values in HEADERS.items()}
         drawn |= {
             "Metadata": draw.sometimes(*METADATA, share=0.7),
-            "WebsiteRedirectLocation": draw.sometimes("/b", share=0.1),
+            "WebsiteRedirectLocation": draw.sometimes("/b", share=0.2),
         }
-        drawn["StorageClass"] = draw.sometimes("STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA")
+        drawn["StorageClass"] = draw.sometimes("STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", share=0.5)
     if draw.uses("tags", 0.5):
         drawn["Tagging"] = urlencode(draw.pick(*TAGS), quote_via=quote)
     if draw.uses("checksums", 0.6):
@@ -105,8 +105,8 @@ def _customer_key(draw: Draw, version: Version) -> str | None:
 def read_options(draw: Draw, version: Version) -> dict[str, Any]:
     """Draw the SSE-C key and the conditional headers for a read of a version. They are sometimes wrong."""
     drawn: dict[str, Any] = {"SSECustomerKey": _customer_key(draw, version)}
-    if draw.uses("conditions", 0.4):
-        for name in draw.some(("IfMatch", "IfNoneMatch", "IfModifiedSince", "IfUnmodifiedSince")):
+    if draw.uses("conditions", 0.5):
+        for name in draw.some(("IfMatch", "IfNoneMatch", "IfModifiedSince", "IfUnmodifiedSince"), 4):
             date = draw.pick(version.modified, version.modified, Moment(-1), Moment(-1), Moment(draw.state.day + 1))
             drawn[name] = _etags(draw, version) if "Match" in name else date
     return drawn

@@ -12,12 +12,9 @@ from tracegen.amberio.model.access import S3_ARN
 from tracegen.amberio.model.identities import policy_of
 from tracegen.amberio.model.policies import is_like
 from tracegen.amberio.model.principals import account_id
-from tracegen.amberio.model.request import Check, Request
 from tracegen.amberio.model.steps import ACCOUNTS, Document
 from tracegen.amberio.sequences.draws.draw import Draw
 
-RECALLED_STEPS: Final = 25
-RECALLED_APIS: Final = ("s3", "shared", "native", "grpc", "iam", "sts", "admin")
 USUAL_ACTIONS: Final = ("s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:ListBucket")
 """The actions that count as needed even before a request has needed them."""
 ACTIONS_MAX: Final = 12
@@ -84,38 +81,27 @@ FLAWS: Final[tuple[Document, ...]] = (
 """The elements that make a statement malformed in every kind of policy, each on its own."""
 
 
-def recent_checks(draw: Draw) -> list[Check]:
-    """Return the permissions that the model would check if the latest requests were sent again."""
-    checks = [Check(action, {}) for action in USUAL_ACTIONS]
-    for step in draw.earlier[-RECALLED_STEPS:]:
-        if step.api in RECALLED_APIS:
-            (request := Request(draw.state.copy(), step)).try_apply()
-            checks += request.checked
-    return checks
-
-
-def some_actions(draw: Draw, checks: Sequence[Check], effect: str) -> dict[str, Any]:
+def some_actions(draw: Draw, effect: str, service: str = "") -> dict[str, Any]:
     """Draw a statement's effect and actions: it allows about two thirds of the checked actions, or denies a third."""
-    actions = sorted({each.action for each in checks})
+    actions = sorted({*USUAL_ACTIONS, *(each.action for each in draw.checked if each.action.startswith(service))})
     is_negated = draw.maybe(0.4 if effect == "Allow" else 0.1)
     thirds = 2 if (effect == "Allow") != is_negated else 1
     named = draw.rng.sample(actions, min(len(actions) * thirds // 3, ACTIONS_MAX))
     return {"Effect": effect, "NotAction" if is_negated else "Action": draw.sometimes(*WILDCARDS, share=0.15) or named}
 
 
-def s3_statement(draw: Draw, checks: Sequence[Check], effect: str, bucket: str) -> dict[str, Any]:
+def s3_statement(draw: Draw, effect: str, bucket: str) -> dict[str, Any]:
     """Draw a statement without a principal, about some of the checked S3 actions in the named bucket."""
-    checks = [each for each in checks if each.action.startswith("s3:")]
-    statement = some_actions(draw, checks, effect)
-    tested = sorted({(key, action) for action, keys in checks for key in keys if _applies(key, action)})
+    statement = some_actions(draw, effect, "s3:")
+    tested = sorted({(key, action) for action, keys, _ in draw.checked for key in keys if _applies(key, action)})
     if tested and draw.maybe(0.45):
         key, _ = draw.pick(*tested)
         actions = [action for other, action in tested if other == key]
         statement = {"Effect": effect, "Action": draw.some(actions), "Condition": _condition(draw, key)}
-    if "Action" in statement and draw.maybe(0.25):
+    if "Action" in statement and draw.maybe(0.2):
         general = _condition(draw, draw.pick(*(key for key in CONDITIONS if _applies(key, "s3:*"))))
         statement["Condition"] = general | statement.get("Condition", {})
-    if draw.maybe(0.7):
+    if draw.maybe(0.75):
         return statement | {"Resource": whole_bucket(bucket)}
     objects = f"{S3_ARN}{bucket}/{draw.pick(*KEY_PATTERNS)}"
     return statement | ({"Resource": [S3_ARN + bucket, objects]} if draw.maybe(0.75) else {"NotResource": objects})

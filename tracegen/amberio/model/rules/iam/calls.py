@@ -108,8 +108,9 @@ def authorize(request: Request, resource: str = "*", entity: Entity | None = Non
         Refusal: The call is denied.
     """
     caller, keys = caller_of(request), keys_of(request, entity)
-    request.checked.append(Check(action or request.step.operation, keys))
-    request.require(caller.may(action or request.step.operation, resource, caller.account, keys), DENIED)
+    action = action or request.step.operation
+    request.checked.append(check := Check(action, keys, caller.may(action, resource, caller.account, keys)))
+    request.require(check.is_allowed, DENIED)
     return caller.account
 
 
