@@ -117,6 +117,7 @@ class Feature(NamedTuple):
         shape: The fields of `ClusterShape` that the feature overrides.
         prepare: The operations without which the feature has little effect. A narrow run begins with them.
         wants: Features of which a narrow run gets one, because this feature has little effect without any of them.
+        companions: Features that a narrow run often gets too: variants of this one, and state that it must preserve.
     """
 
     touches: Subject
@@ -128,6 +129,7 @@ class Feature(NamedTuple):
     shape: Mapping[str, Any] = NO_SECTIONS
     prepare: tuple[str, ...] = ()
     wants: tuple[str, ...] = ()
+    companions: tuple[str, ...] = ()
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
@@ -145,26 +147,33 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- objects
     "versioning": Feature(VERSIONS | PROPERTIES | RIGHTS, 0.6, prepare=("s3:PutBucketVersioning",)),
     "uploads": Feature(
-        OBJECTS | RIGHTS, 0.5, prepare=("s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
+        OBJECTS | RIGHTS,
+        0.5,
+        prepare=("s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload"),
+        companions=("checksums", "encryption", "eager_collection"),
     ),
-    "copies": Feature(OBJECTS | RIGHTS, 0.5, wants=("metadata", "tags", "encryption", "versioning")),
+    "copies": Feature(OBJECTS | RIGHTS, 0.5, companions=("metadata", "tags", "encryption", "versioning", "retries")),
     "large_bodies": Feature(BODIES, 0.6),
     "awkward_keys": Feature(VERSIONS),
-    "metadata": Feature(PROPERTIES, wants=("copies", "uploads", "forms")),
+    "metadata": Feature(PROPERTIES, companions=("copies", "uploads")),
     "tags": Feature(PROPERTIES | RIGHTS, 0.5),
     "checksums": Feature(BODIES | PROPERTIES, wants=("copies", "uploads")),
-    "conditions": Feature(VERSIONS, wants=("copies", "uploads", "native", "versioning")),
-    "encryption": Feature(BODIES | PROPERTIES, wants=("copies", "uploads", "native")),
+    "conditions": Feature(VERSIONS, companions=("copies", "native")),
+    "encryption": Feature(BODIES | PROPERTIES, companions=("copies", "uploads", "native", "large_bodies")),
     "object_lock": Feature(
         VERSIONS | PROPERTIES | RIGHTS,
         prepare=("s3:PutObjectLockConfiguration", "s3:PutObject", "s3:PutObjectRetention", "s3:DeleteObject"),
         wants=("versioning",),
+        companions=("days",),
     ),
     "select": Feature(BODIES, 0.3),
     "invalid_input": Feature(BUCKETS),
     # -- access
     "policies": Feature(
-        RIGHTS, prepare=("s3:PutBucketPolicy",), wants=("copies", "uploads", "tags", "object_lock", "native")
+        RIGHTS,
+        prepare=("s3:PutBucketPolicy",),
+        wants=("copies", "uploads", "object_lock", "native"),
+        companions=("versioning", "tags", "conditions"),
     ),
     "acls": Feature(
         RIGHTS | PROPERTIES, prepare=("s3:PutBucketAcl", "s3:PutPublicAccessBlock", "s3:PutObject", "s3:GetObject")
@@ -176,7 +185,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "web_identity": Feature(
         RIGHTS, sections={"access": {"oidc_issuers": list(ISSUERS)}}, prepare=("sts:AssumeRoleWithWebIdentity",)
     ),
-    "tenants": Feature(RIGHTS, prepare=("iam:CreateTenant",), wants=("users",)),
+    "tenants": Feature(RIGHTS, prepare=("iam:CreateTenant", "s3:CreateBucket"), wants=("users",)),
     "signatures": Feature(RIGHTS | BODIES),
     # -- rules of buckets
     "days": Feature(VERSIONS | RIGHTS | TABLES, 0.5, wants=("lifecycle", "object_lock", "sessions", "tables")),
@@ -186,6 +195,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
         sections={"s3": {"rules": {"lifecycle_every_s": JOBS_EVERY_S}}},
         prepare=("s3:PutBucketLifecycleConfiguration",),
         wants=("days",),
+        companions=("versioning", "uploads", "tags", "object_lock"),
     ),
     "targets": Feature(NOTHING, 0.55, {"s3": {"rules": {"targets": TARGETS, "deliver_every_s": JOBS_EVERY_S / 2}}}),
     "notifications": Feature(VERSIONS, 0.6, needs=("targets",), prepare=("s3:PutBucketNotificationConfiguration",)),
@@ -195,19 +205,23 @@ FEATURES: Final[Mapping[str, Feature]] = {
         needs=("targets", "versioning"),
         prepare=("s3:CreateBucket", "s3:PutBucketVersioning", "s3:PutBucketReplication"),
     ),
-    "cors": Feature(BUCKETS, 0.25, prepare=("s3:PutBucketCors",)),
+    "cors": Feature(BUCKETS, 0.25, prepare=("s3:PutBucketCors", "http:GetPreflight")),
     "websites": Feature(
         BUCKETS | PROPERTIES,
         0.3,
         {"s3": {"website_domains": [WEBSITES]}},
-        prepare=("s3:PutBucketWebsite",),
+        prepare=("s3:PutBucketWebsite", "http:GetPage"),
         wants=("policies", "acls"),
     ),
     "access_logs": Feature(BUCKETS, 0.25, {"s3": {"rules": {"access_logs_every_s": JOBS_EVERY_S}}}),
     # -- other APIs
     "forms": Feature(PROPERTIES | RIGHTS, 0.3),
     "grpc": Feature(OBJECTS, 0.3, {"grpc": {"enabled": True}}),
-    "native": Feature(OBJECTS | RIGHTS, prepare=("native:PutBlob", "native:GetBlob", "native:DeleteBlob")),
+    "native": Feature(
+        OBJECTS | RIGHTS,
+        prepare=("native:PutBlob", "native:GetBlob", "native:DeleteBlob"),
+        companions=("conditions", "encryption", "outside_buckets"),
+    ),
     "outside_buckets": Feature(BUCKETS | RIGHTS, 0.5, needs=("native",)),
     # -- administration
     "volumes": Feature(VOLUMES, 0.3, prepare=("admin:CreateVolume", "admin:WriteVolume", "admin:CreateSnapshot")),
@@ -223,6 +237,12 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "write_through": Feature(OBJECTS | ORIGIN, 0.35, needs=("archive",)),
     "write_back": Feature(OBJECTS | ORIGIN, 0.7, needs=("archive",), excludes=("write_through",)),
     "eviction": Feature(BODIES | ORIGIN, 0.6, needs=("archive",), wants=("write_through", "write_back")),
+    "transitions": Feature(
+        BODIES | PROPERTIES | ORIGIN,
+        0.8,
+        needs=("days", "lifecycle", "eviction"),
+        prepare=("s3:PutObject", "operator:PassDays", "s3:RestoreObject"),
+    ),
     "log_tier": Feature(VERSIONS | ORIGIN, 0.55, LOG, needs=("archive",), shape=DURABLE),
     "log_follower": Feature(VERSIONS, 0.4, {"log": {"followers": ["n3"]}}, needs=("log_tier",), nodes_min=3),
     "logged_tables": Feature(TABLES, 0.9, {"log": {"buckets": [*LOGGED, WAREHOUSE]}}, needs=("log_tier", "tables")),

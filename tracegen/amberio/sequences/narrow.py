@@ -26,6 +26,7 @@ COSTLY_STEPS_MAX: Final = 3
 CHEAP_ACTIONS: Final = ("operator:PassDays", "operator:SwitchTargets", "operator:AwaitTtl", "operator:AwaitCollection")
 """The operator actions that are drawn like requests."""
 FAULT_KINDS_MAX: Final = 2
+COMPANION_SHARE: Final = 0.35
 BACKGROUND: Final = {
     "one_read_back": 1.0,
     "small_limits": 0.85,
@@ -33,8 +34,7 @@ BACKGROUND: Final = {
     "reads_after_writes": 0.3,
     "large_bodies": 0.35,
     "versioning": 0.25,
-    **dict.fromkeys(("metadata", "checksums", "conditions"), 0.35),  # These add parameters, but no steps.
-    **dict.fromkeys(("tags", "encryption"), 0.1),
+    **dict.fromkeys(("metadata", "checksums", "conditions"), 0.3),  # These add parameters, but no steps.
     "faults": 0.7,
 }
 """The probability that a run gets each of these features, which change what most other features do."""
@@ -108,7 +108,7 @@ class NarrowGenerator(Generator):
         rng = random.Random(f"{seed}/narrow")
         chosen = _with_partners(rng, nodes, focus if touched_by(focus) else [*focus, _any_feature(rng, nodes)])
         background = [name for name, share in BACKGROUND.items() if rng.random() < share]
-        setup = _setup(seed, nodes, compatible([*chosen, *background], nodes))
+        setup = _setup(seed, nodes, compatible([*chosen, *background, *_some_companions(rng, nodes, chosen)], nodes))
         super().__init__(setup, STEPS if nodes == 1 else CLUSTER_STEPS)
         preparation = [name for feature in setup.features for name in FEATURES[feature].prepare]
         self._preparation = ["s3:CreateBucket", *map(self._through_cache, preparation)]
@@ -195,6 +195,11 @@ def _with_partners(rng: random.Random, nodes: int, focus: Sequence[str]) -> list
         if (wants := FEATURES[name].wants) and set(wants).isdisjoint(_setup(0, nodes, chosen).features):
             chosen = compatible([*chosen, *rng.sample(wants, len(wants))], nodes)[: len(chosen) + 1]
     return chosen
+
+
+def _some_companions(rng: random.Random, nodes: int, chosen: Sequence[str]) -> list[str]:
+    names = dict.fromkeys(name for each in _setup(0, nodes, chosen).features for name in FEATURES[each].companions)
+    return [name for name in names if rng.random() < COMPANION_SHARE]
 
 
 def _burden(partner: str, focus: Sequence[str]) -> float:

@@ -112,7 +112,7 @@ def preflight(draw: Draw) -> Document:
     }
 
 
-@draws("s3:PutBucketWebsite", weight=3, feature="websites")
+@draws("s3:PutBucketWebsite", weight=6, feature="websites")
 def put_website(draw: Draw) -> Document:
     elsewhere = without_none(HostName="example.org", Protocol=draw.sometimes("https"))
     conditions = ({"KeyPrefixEquals": "a/"}, *({"HttpErrorCodeReturnedEquals": code} for code in ("403", "404")))
@@ -121,7 +121,7 @@ def put_website(draw: Draw) -> Document:
         IndexDocument={"Suffix": draw.pick("b", "c")},
         ErrorDocument=draw.pick(None, {"Key": draw.pick(*KEYS)}),
         RoutingRules=draw.sometimes(
-            [{"Condition": each, "Redirect": draw.pick(*redirects)} for each in draw.some(conditions)]
+            [{"Condition": each, "Redirect": draw.pick(*redirects)} for each in draw.some(conditions)], share=0.6
         ),
     )
     return any_bucket(draw) | {

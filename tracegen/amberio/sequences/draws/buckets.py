@@ -157,7 +157,7 @@ def _lifecycle_rule(draw: Draw, bucket: Bucket) -> Document:
         ]
     if "replication" in draw.state.features:  # what expires as soon as it is written would race with its replication
         actions = [each for each in actions if "Expiration" not in each or "Days" in each["Expiration"]]
-    if draw.uses("eviction", 0.4) or draw.maybe(0.02):
+    if draw.uses("transitions", 0.6) or draw.uses("eviction", 0.2) or draw.maybe(0.02):
         when: Document = draw.pick({"Days": days - 1}, {"Date": Moment(draw.state.day)})
         cold = {"StorageClass": draw.pick(*COLD_CLASSES)}
         actions = [{"Transitions": [{**when, **cold}]}, {"NoncurrentVersionTransitions": [noncurrent | cold]}]

@@ -251,6 +251,7 @@ WEIGHTS: Final = {
     **dict.fromkeys(("iam:ListAccountAliases", "iam:ListVirtualMFADevices", "iam:ListInstanceProfilesForRole"), 0.1),
     **dict.fromkeys(for_each(HOLDERS, "Put{}Policy"), 5),
     **dict.fromkeys(("iam:AddUserToGroup", "iam:UpdateUser", "iam:UpdateGroup", "iam:CreatePolicyVersion"), 3),
+    **dict.fromkeys(("iam:UpdateTenant", "iam:DeleteTenant", "iam:DeletePolicy", f"iam:Delete{PROVIDER}"), 3),
     "iam:CreateAccessKey": 4,
     "iam:DeleteAccessKey": 1.5,
     "iam:UpdateAccessKey": 2,
@@ -279,7 +280,7 @@ def _parameters(operation: str, draw: Draw) -> Document:
             parameter, _, other = word.removesuffix("?").partition("=")
             values = VALUES[other or parameter]
             drawn[parameter] = values(draw, entity) if callable(values) else draw.pick(*values)
-    if operation == f"iam:Delete{kind}":
+    if operation == f"iam:Delete{kind}" and draw.maybe(0.75):
         draw.needs(not entity.inline, f"iam:Delete{kind}Policy")
         draw.needs(not entity.attached, f"iam:Detach{kind}Policy")
         draw.needs(not keys_of(draw.state, entity.account, entity), "iam:DeleteAccessKey")
