@@ -20,7 +20,7 @@ def post_object(request: Request) -> Document:
     """Model an upload through an HTML form, and return the predicted response.
 
     The step has the parameters of PutObject. In addition, `Form` has other form fields, and `Sizes` has the minimum and
-    maximum size in bytes that the signed policy allows.
+    maximum size in bytes that the signed policy allows. With `NamesFile`, the key's last segment is the file's name.
     """
     form, size_bytes = request["Form"] or {}, len(bytes(request["Body"] or b""))
     if request["Sizes"] and request.step.caller != ANONYMOUS:

@@ -16,7 +16,7 @@ from tracegen.clients import signatures
 from tracegen.clients.signatures import AccessKey
 from tracegen.core.cluster import Response
 
-OWN: Final = ("Form", "Sizes")
+OWN: Final = ("Form", "Sizes", "NamesFile")
 """The parameters of a PostObject step that PutObject does not have."""
 _RENAMED: Final = {"x-amz-acl": "acl", "x-amz-sdk-checksum-algorithm": "x-amz-checksum-algorithm"}
 
@@ -25,7 +25,7 @@ async def post(sender: StepSender, parameters: Document, headers: Mapping[str, s
     """Upload an object through an HTML form (PostObject), signed if the sender has a key, and return the response.
 
     Args:
-        parameters: The step's parameters, of which `Bucket`, `Key`, `Form` and `Sizes` are used.
+        parameters: The step's parameters, of which `Bucket`, `Key` and those in `OWN` are used.
         headers: The headers of the equivalent PutObject, which become fields of the form.
 
     Raises:
@@ -39,7 +39,11 @@ async def post(sender: StepSender, parameters: Document, headers: Mapping[str, s
         )
     if sender.key:
         fields = _signed(sender, sender.key, fields, parameters)
-    form, kind = encode_multipart_formdata({**fields, "x-ignore-this": "", "file": ("name", body)}, "the-boundary")
+    file_name = "name"
+    if "NamesFile" in parameters:  # The policy applies to the key after the substitution.
+        folder, slash, file_name = fields["key"].rpartition("/")
+        fields["key"] = folder + slash + "${filename}"
+    form, kind = encode_multipart_formdata({**fields, "x-ignore-this": "", "file": (file_name, body)}, "the-boundary")
     return await sender.send_unsigned(
         "POST", f"/{parameters['Bucket']}", {"host": "localhost", "content-type": kind}, form
     )

@@ -23,10 +23,14 @@ def put_forged(draw: Draw) -> Document:
 @draws("s3:PostObject", weight=8, feature="forms")
 def post_object(draw: Draw) -> Document:
     statuses = ({"success_action_status": status} for status in ("200", "201"))
-    return _without(objects.put_object(draw), "If", "ContentMD5") | {
+    drawn = _without(objects.put_object(draw), "If", "ContentMD5")
+    size_bytes = drawn["Body"].size_bytes
+    sizes = sorted(max(size_bytes + draw.pick(-1, 0, 0, 1), 0) for _ in range(2))
+    return drawn | {
+        "NamesFile": (drawn["Key"] in KEYS and draw.maybe(0.3)) or None,
         "via": draw.pick("form", "form", "form-v2"),
         "Form": draw.sometimes(*statuses, {"success_action_redirect": "https://example.org/done"}),
-        "Sizes": draw.sometimes([1, 100_000], [5, 1000]),
+        "Sizes": draw.sometimes([1, 100_000], sizes, sizes, share=0.5),
     }
 
 

@@ -34,6 +34,8 @@ METADATA: Final = (
     {"encoded": "=?UTF-8?B?YQ==?="},
     {"long": "x" * 1000, "longer": "y" * 1010},
 )
+MOST_TAGS: Final = {128 * "k": 256 * "v", **dict.fromkeys("abcdefghi", "+")}
+"""As many tags as an object may have, of which one has the longest name and value."""
 ENCRYPTIONS: Final[tuple[Document, ...]] = (
     *2 * [{"ServerSideEncryption": "AES256"}],
     *(
@@ -237,7 +239,7 @@ def any_version(draw: Draw) -> Document:
 
 @draws("s3:PutObjectTagging", weight=4, feature="tags")
 def put_tagging(draw: Draw) -> Document:
-    return draw.version()[0] | {"Tagging": {"TagSet": tag_set(draw.pick(*TAGS))}}
+    return draw.version()[0] | {"Tagging": {"TagSet": tag_set(draw.pick(*TAGS, *TAGS, {}, MOST_TAGS))}}
 
 
 @draws("s3:PutObjectAcl", weight=3, feature="acls")
