@@ -34,6 +34,7 @@ def put_object(request: Request) -> Document:
 def copy_object(request: Request) -> Document:
     bucket, key = bucket_of(request), request["Key"]
     version = versions.new_version(request, bucket)
+    versions.check_may_compare(request, bucket)
     source_bucket, source = versions.copy_source(request)
     if request["CopySource"] == {"Bucket": bucket.name, "Key": key} and request["MetadataDirective"] != "REPLACE":
         changes = request.given("StorageClass", "WebsiteRedirectLocation") or version.encryption or source.encryption
@@ -130,6 +131,9 @@ def part_checksum(version: Version, body: bytes) -> dict[str, str]:
 @rule("s3:GetObjectAttributes")
 def get_attributes(request: Request) -> Document:
     bucket = bucket_of(request)
+    read_action = "s3:GetObjectVersion" if request["VersionId"] else "s3:GetObject"
+    found = bucket.find(request["Key"], request["VersionId"])
+    request.check(is_allowed(request, read_action, bucket, request["Key"], found), DENIED)
     version = authorized_version(request, "s3:GetObjectAttributes", bucket)
     authorized_version(request, "s3:GetObject", bucket)
     versions.check_customer_key(request, version)

@@ -90,6 +90,7 @@ def complete(request: Request) -> Document:
     request.check(named, "400 MalformedXML")
     request.check(numbers == sorted(set(numbers)), "400 InvalidPartOrder")
     bucket = bucket_of(request)
+    versions.check_may_compare(request, bucket)
     upload = _upload(request, bucket, "s3:PutObject")
     parts = tuple(upload.parts[number] for number in numbers if number in upload.parts)
     _check_entries(request, upload)

@@ -126,6 +126,14 @@ def write(request: Request, bucket: Bucket, key: str, version: Version) -> Versi
     return version
 
 
+def check_may_compare(request: Request, bucket: Bucket) -> None:
+    """Record AccessDenied if a write has `IfMatch`, and its caller may not read the key.
+
+    `write` requires this too. A rule calls this function before it looks for a source or upload that may be missing.
+    """
+    request.check(not request["IfMatch"] or is_allowed(request, "s3:GetObject", bucket, request["Key"]), DENIED)
+
+
 def time_of(request: Request, name: str = "Time") -> Moment:
     """Return the predicted Last-Modified time of an object that this request writes."""
     return Moment(request.state.day, ANY) if request.state.forgets_registers else request.now(name)

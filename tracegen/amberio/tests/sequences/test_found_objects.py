@@ -147,3 +147,25 @@ def test_a_conditional_copy_may_learn_only_of_a_missing_key_that_its_caller_may_
             for number, (source, key) in enumerate(copies, 4)
         ),
     )
+
+
+def test_a_second_permission_may_be_refused_before_something_is_found_missing() -> None:
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/a"}
+    source, parts = {"Bucket": "photos", "Key": "b"}, {"Parts": [{"PartNumber": 1, "ETag": '"a"'}]}
+    replay(
+        Setup(seed=1),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "s3:PutBucketPolicy", Bucket="photos", Policy={"Statement": [denial]}),
+        Step(3, "alice", "s3:GetObjectAttributes", Bucket="photos", Key="a", ObjectAttributes=["ETag"]),
+        Step(4, "alice", "s3:CopyObject", Bucket="photos", Key="a", CopySource=source, IfMatch="*"),
+        Step(
+            5,
+            "alice",
+            "s3:CompleteMultipartUpload",
+            Bucket="photos",
+            Key="a",
+            UploadId="absent",
+            MultipartUpload=parts,
+            IfMatch="*",
+        ),
+    )
