@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from tracegen.amberio.model.identities import BUILT_IN, BUILT_IN_ARN, Entity, Session
 from tracegen.amberio.model.policies import effects, listed
-from tracegen.amberio.model.request import Request
+from tracegen.amberio.model.request import Check, Request
 from tracegen.amberio.model.state import REGION, State
 from tracegen.amberio.model.steps import ANONYMOUS, ROOT, Caller, Chosen, Document
 
@@ -123,7 +123,9 @@ def authorize_admin(request: Request, action: str = "") -> None:
 
     The default action is the name of the request's operation. Only the operator's account has such rights.
     """
-    request.require(principal_of(request).may(action or request.step.operation, "*", ROOT), DENIED)
+    action = action or request.step.operation
+    request.checked.append(check := Check(action, {}, principal_of(request).may(action, "*", ROOT)))
+    request.require(check.is_allowed, DENIED)
 
 
 def principal_of(request: Request) -> Principal:

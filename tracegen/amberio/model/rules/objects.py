@@ -34,6 +34,7 @@ def put_object(request: Request) -> Document:
 def copy_object(request: Request) -> Document:
     bucket, key = bucket_of(request), request["Key"]
     version = versions.new_version(request, bucket)
+    versions.check_may_compare(request, bucket)
     source_bucket, source = versions.copy_source(request)
     if request["CopySource"] == {"Bucket": bucket.name, "Key": key} and request["MetadataDirective"] != "REPLACE":
         changes = request.given("StorageClass", "WebsiteRedirectLocation") or version.encryption or source.encryption
@@ -100,7 +101,7 @@ def get_object(request: Request) -> Document:
 
 
 def _selected_bytes(request: Request, version: Version) -> Document:
-    size_bytes, number = len(version.body), request["PartNumber"]
+    size_bytes, number, span = len(version.body), request["PartNumber"], versions.range_in_force(request, version)
     fields: dict[str, Any] = checksum_fields(version) if request["ChecksumMode"] else {}
     request.require((number or 1) <= (len(version.parts) or 1), "416 InvalidPartNumber")
     if number and version.parts:
@@ -111,12 +112,12 @@ def _selected_bytes(request: Request, version: Version) -> Document:
         elif len(selected) < size_bytes:
             fields = {}
         fields["PartsCount"] = len(version.parts)
-    elif request["Range"]:
-        selected = request.require(versions.byte_range(request["Range"], size_bytes), "416 InvalidRange")
+    elif span:
+        selected = request.require(versions.byte_range(span, size_bytes), "416 InvalidRange")
         fields = fields if len(selected) == size_bytes else {}
     else:
         selected = range(size_bytes)
-    if selected and (number or request["Range"]):
+    if selected and (number or span):
         fields |= {"HTTPStatus": 206, "ContentRange": f"bytes {selected[0]}-{selected[-1]}/{size_bytes}"}
     return {"Body": version.body[selected.start : selected.stop], "ContentLength": len(selected), **fields}
 
@@ -130,6 +131,9 @@ def part_checksum(version: Version, body: bytes) -> dict[str, str]:
 @rule("s3:GetObjectAttributes")
 def get_attributes(request: Request) -> Document:
     bucket = bucket_of(request)
+    read_action = "s3:GetObjectVersion" if request["VersionId"] else "s3:GetObject"
+    found = bucket.find(request["Key"], request["VersionId"])
+    request.check(is_allowed(request, read_action, bucket, request["Key"], found), DENIED)
     version = authorized_version(request, "s3:GetObjectAttributes", bucket)
     authorized_version(request, "s3:GetObject", bucket)
     versions.check_customer_key(request, version)
@@ -193,6 +197,7 @@ def delete_objects(request: Request) -> Document:
         named = {"Key": entry["Key"], "VersionId": entry.get("VersionId")}
         step = request.step.but(**named, IfMatch=entry.get("ETag"), IfMatchSize=entry.get("Size"))
         one = Request(request.state, step, f" of entry {at}")
+        one.checked = request.checked
         with suppress(Refusal):
             result = delete_object(one)
             marker = (
@@ -321,3 +326,12 @@ def read_back(state: State) -> Iterator[Step]:
         for key, own in bucket.objects.items():
             for version in (each for each in own if not each.is_marker):
                 yield from read_version(state, bucket, key, version)
+                yield from _read_parts(bucket, key, version)
+
+
+def _read_parts(bucket: Bucket, key: str, version: Version) -> Iterator[Step]:
+    named = {"Bucket": bucket.name, "Key": key, "VersionId": version.id, "SSECustomerKey": customer_key(version)}
+    if count := len(version.parts):
+        yield read("s3:GetObject", **named, PartNumber=count, ChecksumMode="ENABLED")
+        page = {"PartNumberMarker": count // 2, "MaxParts": 1}
+        yield read("s3:GetObjectAttributes", **named, **page, ObjectAttributes=["ObjectParts", "Checksum"])

@@ -4,10 +4,12 @@ import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
+from typing import Final
 
 from tracegen.amberio.model import access
 from tracegen.amberio.model.access import bucket_of, is_allowed
 from tracegen.amberio.model.patterns import ANY, PRESENT
+from tracegen.amberio.model.policies import WAIVED
 from tracegen.amberio.model.principals import DENIED, principal_of
 from tracegen.amberio.model.request import Request, read, rule
 from tracegen.amberio.model.rules import lifecycle, versions
@@ -16,6 +18,9 @@ from tracegen.amberio.model.rules.listing import algorithm_fields, upload_fields
 from tracegen.amberio.model.rules.objects import customer_key, part_checksum, written_fields
 from tracegen.amberio.model.state import PART_BYTES_MIN, Bucket, Checksum, Part, State, Upload
 from tracegen.amberio.model.steps import Chosen, Document, Step
+
+_INHERITED: Final = ("s3:x-amz-acl", "s3:x-amz-server-side", "s3:x-amz-storage", "s3:object-lock", "s3:RequestObject")
+"""The prefixes of the condition keys that the later requests of an upload take from its first request."""
 
 
 @rule("s3:CreateMultipartUpload")
@@ -44,17 +49,18 @@ def upload_part(request: Request) -> Document:
     body = versions.body_of(request)
     upload = _upload(request, bucket_of(request), "s3:PutObject")
     versions.check_customer_key(request, upload.version, if_wrong="400 InvalidRequest")
+    if (checksum := upload.version.checksum) and not checksum.is_default:
+        request.check(request["ChecksumAlgorithm"] in (None, checksum.algorithm), "400 InvalidRequest")
     part = _add_part(request, upload, body)
-    return {"ETag": part.etag, **part_checksum(upload.version, body), **upload.version.encryption}
+    return {"ETag": part.etag, **_checksum_of(upload, part), **upload.version.encryption}
 
 
 @rule("s3:UploadPartCopy")
 def upload_part_copy(request: Request) -> Document:
     bucket = bucket_of(request)
     found = bucket.uploads.get(request["UploadId"])
-    request.check(
-        is_allowed(request, "s3:PutObject", bucket, request["Key"], keys=found.condition_keys if found else {}), DENIED
-    )
+    keys = _condition_keys(request, bucket, found)
+    request.check(is_allowed(request, "s3:PutObject", bucket, request["Key"], keys=keys), DENIED)
     request.check(found and found.key == request["Key"], "404 NoSuchUpload")
     if found:
         versions.check_customer_key(request, found.version, if_wrong="400 InvalidRequest")
@@ -84,15 +90,18 @@ def complete(request: Request) -> Document:
     request.check(named, "400 MalformedXML")
     request.check(numbers == sorted(set(numbers)), "400 InvalidPartOrder")
     bucket = bucket_of(request)
+    versions.check_may_compare(request, bucket)
     upload = _upload(request, bucket, "s3:PutObject")
     parts = tuple(upload.parts[number] for number in numbers if number in upload.parts)
-    request.check([part_entry(upload, part) for part in parts] == named, "400 InvalidPart")
+    _check_entries(request, upload)
     request.check(all(len(part.body) >= PART_BYTES_MIN for part in parts[:-1]), "400 EntityTooSmall")
     body = b"".join(part.body for part in parts)
     request.check(request["MpuObjectSize"] in (None, len(body)), "400 InvalidRequest")
     version = replace(
         upload.version, body=body, parts=parts, etag=etag_of_parts(request, parts), modified=request.now()
     )
+    checksum = versions.checksum_fields(version)
+    request.check(request.given(*checksum).items() <= checksum.items(), "400 BadDigest")
     del bucket.uploads[request["UploadId"]]
     version = versions.write(request, bucket, upload.key, version)
     fields = {
@@ -103,7 +112,7 @@ def complete(request: Request) -> Document:
         "Location": PRESENT,
         "ETag": version.etag,
         **fields,
-        **versions.checksum_fields(version),
+        **checksum,
     }
 
 
@@ -133,23 +142,47 @@ def list_parts(request: Request) -> Document:
 
 
 def part_entry(upload: Upload, part: Part) -> Document:
-    """Return the number, ETag and checksum by which a CompleteMultipartUpload request must name a part."""
-    return {"PartNumber": part.number, "ETag": part.etag, **part_checksum(upload.version, part.body)}
+    """Return the number, ETag and checksum by which a CompleteMultipartUpload request names a part."""
+    return {"PartNumber": part.number, "ETag": part.etag, **_checksum_of(upload, part)}
+
+
+def _checksum_of(upload: Upload, part: Part) -> Document:
+    if part.algorithm:
+        return {f"Checksum{part.algorithm}": versions.digest(part.algorithm, part.body)}
+    return part_checksum(upload.version, part.body)
+
+
+def _check_entries(request: Request, upload: Upload) -> None:
+    """Record an error unless a completion names existing parts. It needs their checksums only for a composite one."""
+    is_composite = upload.version.checksum and upload.version.checksum.type == "COMPOSITE"
+    for entry in request["MultipartUpload"]["Parts"]:
+        part = upload.parts.get(entry["PartNumber"])
+        request.check(part and entry.items() <= part_entry(upload, part).items(), "400 InvalidPart")
+        request.check(not is_composite or any(name.startswith("Checksum") for name in entry), "400 InvalidRequest")
 
 
 def _upload(request: Request, bucket: Bucket, action: str) -> Upload:
     upload = bucket.uploads.get(request["UploadId"])
     upload = upload if upload and upload.key == request["Key"] else None
-    keys = upload.condition_keys if upload and action == "s3:PutObject" else {}
+    keys = _condition_keys(request, bucket, upload) if action == "s3:PutObject" else {}
     request.check(upload, "404 NoSuchUpload")
     request.require(is_allowed(request, action, bucket, request["Key"], keys=keys), DENIED)
     return request.require(upload, "404 NoSuchUpload")
 
 
+def _condition_keys(request: Request, bucket: Bucket, upload: Upload | None) -> Document:
+    """Return the condition keys of a later request of an upload. A shared bucket checks `_INHERITED` only once."""
+    inherited = (
+        upload.condition_keys if upload and upload.key == request["Key"] and not bucket.origin else {WAIVED: _INHERITED}
+    )
+    return {**inherited, **access.own_keys(request)}
+
+
 def _add_part(request: Request, upload: Upload, body: bytes) -> Part:
     replaced = upload.parts.get(request["PartNumber"])
     check_quota(request, bucket_of(request), len(body) - len(replaced.body if replaced else b""))
-    part = Part(request["PartNumber"], body, versions.etag_of(request, upload.version, body), request.now())
+    etag = versions.etag_of(request, upload.version, body)
+    part = Part(request["PartNumber"], body, etag, request.now(), request["ChecksumAlgorithm"])
     upload.parts[part.number] = part
     return part
 

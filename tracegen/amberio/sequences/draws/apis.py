@@ -23,10 +23,14 @@ def put_forged(draw: Draw) -> Document:
 @draws("s3:PostObject", weight=8, feature="forms")
 def post_object(draw: Draw) -> Document:
     statuses = ({"success_action_status": status} for status in ("200", "201"))
-    return _without(objects.put_object(draw), "If", "ContentMD5") | {
+    drawn = _without(objects.put_object(draw), "If", "ContentMD5")
+    size_bytes = drawn["Body"].size_bytes
+    sizes = sorted(max(size_bytes + draw.pick(-1, 0, 0, 1), 0) for _ in range(2))
+    return drawn | {
+        "NamesFile": (drawn["Key"] in KEYS and draw.maybe(0.3)) or None,
         "via": draw.pick("form", "form", "form-v2"),
         "Form": draw.sometimes(*statuses, {"success_action_redirect": "https://example.org/done"}),
-        "Sizes": draw.sometimes([1, 100_000], [5, 1000]),
+        "Sizes": draw.sometimes([1, 100_000], sizes, sizes, share=0.5),
     }
 
 
@@ -47,7 +51,7 @@ def grpc_put(draw: Draw) -> Document:
 
 @draws("grpc:GetObject", "grpc:GetObjectStream", "grpc:HeadObject", weight=1.5, feature="grpc")
 def grpc_get(draw: Draw) -> Document:
-    drawn = _without(objects.get_object(draw), "Response", "PartNumber", "IfModified", "IfUnmodified")
+    drawn = _without(objects.get_object(draw), "Response", "PartNumber", "IfRange", "IfModified", "IfUnmodified")
     has_offset = "=-" not in drawn.get("Range", "") and drawn.get("Range") != "bytes=0-"
     return drawn if has_offset else _without(drawn, "Range")
 
@@ -80,10 +84,10 @@ def _blob(draw: Draw, share: float = 0.9) -> tuple[dict[str, Any], Bucket, Versi
 def change_blob(draw: Draw, share: float = 0.9) -> dict[str, Any]:
     named, bucket, version = _blob(draw, share)
     generation = bucket.generations.get(normalised(named["Key"]))
-    if draw.maybe(0.5 if generation else 0.05):
+    if draw.maybe(0.3 if generation else 0.05):
         named["IfGeneration"] = generation or 999_999
-    else:
-        named |= objects.write_conditions(draw, version)
+    elif draw.maybe(0.35):
+        named[draw.pick("IfMatch", "IfNoneMatch")] = objects.any_etag(draw, version)
     is_versioned = draw.sometimes(True, share=0.1 if bucket.name in draw.state.buckets else 0.4)
     return named | {"Versioned": is_versioned, "is_repeated": draw.maybe(0.1)}
 
@@ -99,12 +103,14 @@ def put_blob(draw: Draw) -> Document:
 @draws("native:GetBlob", weight=5, feature="native")
 @draws("native:HeadBlob", feature="native")
 def get_blob(draw: Draw) -> Document:
-    named, _, version = _blob(draw)
+    named, _, version = _blob(draw, 0.6)
     first, last = objects.offsets(draw, version)
     spans: list[Document] = [
         {},
         {},
-        {"Range": objects.range_header(draw, version)},
+        objects.range_headers(draw, version),
+        objects.range_headers(draw, version),
+        {"End": last + 1},
         {"Start": first},
         {"Start": first, "End": last + 1},
     ]
@@ -115,7 +121,13 @@ def get_blob(draw: Draw) -> Document:
 def list_blobs(draw: Draw) -> Document:
     named = _blob(draw)[0]
     prefix = named["Bucket"] + draw.pick("", "/", "/", "//a", f"/{named['Key']}")
-    return {"Prefix": prefix, "Limit": draw.sometimes(1, 2), "Exact": draw.sometimes(True), **draw.delays()}
+    return {
+        "Prefix": prefix,
+        "Limit": draw.sometimes(1, 2),
+        "Exact": draw.sometimes(True),
+        "IncludeDeleted": draw.sometimes(True),
+        **draw.delays(),
+    }
 
 
 draws("native:GetSlot", weight=0.4, feature="native")(lambda draw: any_bucket(draw) | {"Key": draw.pick(*KEYS)})
