@@ -117,8 +117,6 @@ def put_during_outage(request: Request) -> None:
     state = request.state
     request.require(state.is_shipped(request["Bucket"]) and "directory_archive" not in state.features, "no route")
     request.require("lifecycle" not in bucket_of(request).settings, "it might expire before it is shipped")
-    needs_lookup = state.is_recovered and not bucket_of(request).current(request["Key"])
-    request.require(not (needs_lookup and request["fault"] == "key"), "the origin would deny the lookup too")
     request.inner("s3:PutObject", **request.step.arguments).apply()
     request.check(not request.optional_errors, "the write might be refused")
 
