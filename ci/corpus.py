@@ -51,6 +51,8 @@ CANDIDATES: Final = {
     "cluster:membership": 2,
     "cluster:brief-membership": 4,
     "cluster:erasure": 4,
+    "cluster:damage": 3,
+    "cluster:disks": 3,
     "cluster:glitches": 3,
     "cluster:rolling": 3,
     "cluster:lookups": 3,
@@ -65,7 +67,7 @@ CANDIDATES: Final = {
 The written scenarios are candidates, too. Targets with fixed scripts, such as `incidents`, have their own tests in the
 gate.
 """
-FOCUSED_SEEDS: Final = (1, 2)
+FOCUSED_SEEDS: Final = (1, 2, 3, 5)
 HEADER: Final = """\
 # The simulated runs of the gate (integration/simulation/test_corpus.py). `make corpus` chooses them.
 # To repeat one: `tracegen sim SCENARIO`, or `tracegen sim --target TARGET --seeds SEED`.
