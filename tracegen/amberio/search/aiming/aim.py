@@ -76,9 +76,10 @@ class Aim:
     def _run_for(self, function: ChangedFunction, rng: random.Random, seed: int) -> tuple[Profile, int]:
         allowed = sum(self._index.of_target[target] for target in set(self._targets))
         change, whole, *_ = rings = _rings(function)
-        arrived = reduce(or_, self._covering(change, allowed) or self._covering(whole, allowed), 0)
+        at_change = self._covering(change, allowed)
+        arrived = reduce(or_, at_change or self._covering(whole, allowed), 0)
         runs = self._covering_a_point(rng, [self._covering(ring, arrived or allowed) for ring in rings])
-        if arrived and (left := runs & ~self._tried) and rng.random() < REPEATED_SHARE:
+        if at_change and (left := runs & ~self._tried) and rng.random() < REPEATED_SHARE:
             self._tried |= 1 << (number := self._one_of(rng, left))
             return self._index.runs[number][:2]
         is_aimed = runs and rng.random() >= (UNDIRECTED_SHARE if arrived else UNKNOWN_SHARE)
