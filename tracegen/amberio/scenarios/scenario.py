@@ -389,6 +389,11 @@ class LoadShape:
     sizes: tuple[SizeRange, ...] = (SizeRange(95, 16, 2000), SizeRange(5, 66_000, 200_000))
 
     @property
+    def has_parts(self) -> bool:
+        """Whether some bodies exceed 64 KiB, and so are too large to be stored inline."""
+        return any(size.max_bytes > 64 * 1024 for size in self.sizes)
+
+    @property
     def key_names(self) -> tuple[str, ...]:
         """The names of all keys, hot keys first. Some are nested as in a folder: "k000", "k001", "k002", "k002/3"."""
         return tuple(

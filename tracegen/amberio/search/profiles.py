@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import cache
 from typing import Final, NamedTuple
 
-from tracegen.amberio.scenarios.generator.short import fault_kinds, has_parts, shortened
+from tracegen.amberio.scenarios.generator.short import fault_kinds, shortened
 from tracegen.amberio.scenarios.scenario import AmberioScenario, find
 from tracegen.amberio.search.mutants import written_scenarios
 from tracegen.amberio.sequences.narrow import FAULT_KINDS_MAX, compatible
@@ -120,7 +120,7 @@ def _traits_of_scenario(scenario: AmberioScenario) -> Iterator[str]:
     settings = {
         "api": load.api,
         "versioning": load.versioning,
-        "parts": has_parts(scenario),
+        "parts": load.has_parts,
         "limits": cluster.limits,
         "code": cluster.code,
         "disks": cluster.disks_per_node,

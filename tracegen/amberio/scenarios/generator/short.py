@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
-from tracegen.amberio.model.state import INLINE_BYTES_MAX
 from tracegen.amberio.scenarios.generator.base import QUIET_S, RESPONSE_MS
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.core.nemesis import NODES_FOR, FaultSpec
@@ -42,7 +41,7 @@ def shortened(scenario: AmberioScenario, wanted: Collection[str] = ()) -> Amberi
     Of a drawn scenario's kinds of origin fault, only one is kept. It is one of `wanted` if possible.
     """
     rng = random.Random(f"{scenario.seed}/short")
-    is_heavy = scenario.origin.is_there or scenario.shared_origin or has_parts(scenario)
+    is_heavy = scenario.origin.is_there or scenario.shared_origin or scenario.workload.has_parts
     operations = OPERATIONS[scenario.workload.api] / (HEAVY_COST if is_heavy else 1)
     if scenario.group != "swarm":
         is_short = scenario.is_scripted or operations_in(scenario) <= WRITTEN_COST * operations
@@ -67,11 +66,6 @@ def fault_kinds(scenario: AmberioScenario) -> set[str]:
     return {fault.nemesis for fault in scenario.faults}.difference(OF_TIMING)
 
 
-def has_parts(scenario: AmberioScenario) -> bool:
-    """Return whether clients write bodies that are too large to be stored inline."""
-    return any(size.max_bytes > INLINE_BYTES_MAX for size in scenario.workload.sizes)
-
-
 def _with_one_origin_fault(rng: random.Random, scenario: AmberioScenario, wanted: Collection[str]) -> AmberioScenario:
     kinds = sorted(fault_kinds(scenario).intersection(ORIGIN_NEMESES))
     surplus = sorted(kinds, key=lambda kind: (kind not in wanted, rng.random()))[1:]
@@ -90,7 +84,7 @@ def _smaller(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
     """Reduce the work that does not depend on the load: the final checks of each key, and the scans of each slot."""
     shape, load, origin = scenario.cluster, scenario.workload, scenario.origin
     keys = min(load.keys, SHARED_KEYS_MAX if scenario.shared_origin else KEYS_MAX)
-    if shape.parts_grace_s and (scenario.shared_origin or not has_parts(scenario)):
+    if shape.parts_grace_s and (scenario.shared_origin or not scenario.workload.has_parts):
         shape = replace(shape, parts_grace_s=IDLE_GRACE_S)
     return replace(
         scenario,
@@ -144,7 +138,7 @@ def _with_brief_tombstones(rng: random.Random, scenario: AmberioScenario) -> Amb
 
 
 def _with_ranges(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
-    return _favouring(scenario, "get_range") if has_parts(scenario) else scenario
+    return _favouring(scenario, "get_range") if scenario.workload.has_parts else scenario
 
 
 def _with_changing_settings(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
