@@ -96,7 +96,8 @@ class Requests:
             return reply
 
         try:
-            reply = (promise and await self._in_outage(step, promise, attempt)) or await retried(attempt)
+            served = await self._in_outage(step, promise, attempt) if promise else None
+            reply = served or await retried(attempt)
             if step.is_repeated and not unknown:
                 unknown = 1
                 reply = await retried(attempt)

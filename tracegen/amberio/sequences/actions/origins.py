@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from typing import Any
 
 from tracegen.amberio.cluster.procedures.operator import eventually
 from tracegen.amberio.cluster.scripting import expect
@@ -13,16 +14,16 @@ from tracegen.amberio.sequences.actions.recovery import EVICTED_S
 
 
 async def attach(
-    operator: ModelOperator, bucket: str, url: str, existing: Sequence[Document] = (), **settings: object
+    operator: ModelOperator, bucket: str, url: str, mode: str, existing: Sequence[Document] = (), **settings: object
 ) -> None:
     """Attach a bucket to an exclusive origin at `url`, without waiting for the transfer of its objects.
 
     `existing` has the PutObject parameters of objects to put at the origin beforehand. `settings` are further
-    fields of AttachOrigin, such as `mode`.
+    fields of AttachOrigin, such as `rules`.
     """
     for put in existing:
         await operator.call("cloud:PutObject", Bucket=url, **put)
-    await operator.attach(bucket, url, **settings, **ORIGIN_KEY)
+    await operator.attach(bucket, url, mode=mode, **settings, **ORIGIN_KEY)
 
 
 async def change(operator: ModelOperator, bucket: str, **settings: object) -> None:
@@ -58,7 +59,7 @@ async def flush(operator: ModelOperator, bucket: str, finalizes: bool = False, t
         await operator.call(f"admin:{then}", bucket=bucket)
 
 
-async def manage(operator: ModelOperator, bucket: str, command: str, key: str = "", **options: object) -> None:
+async def manage(operator: ModelOperator, bucket: str, command: str, key: str = "", **options: Any) -> None:
     """Call the admin operation `command`, such as EvictCache, on an exclusive bucket or on one of its keys."""
     subject = {"path": f"{bucket}/{key}"} if key else {"bucket": bucket}
     await operator.call(f"admin:{command}", **subject, **options)
