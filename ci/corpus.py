@@ -67,7 +67,9 @@ CANDIDATES: Final = {
 The written scenarios are candidates, too. Targets with fixed scripts, such as `incidents`, have their own tests in the
 gate.
 """
-FOCUSED_SEEDS: Final = (1, 2, 3, 5)
+FOCUSED_SEEDS: Final = (1, 2, 3, 4)
+ON_ONE_NODE: Final = ("operator:CheckAuditLog", "operator:CheckRateLimits")
+"""The operator actions that the reference model does not allow on a cluster."""
 HEADER: Final = """\
 # The simulated runs of the gate (integration/simulation/test_corpus.py). `make corpus` chooses them.
 # To repeat one: `tracegen sim SCENARIO`, or `tracegen sim --target TARGET --seeds SEED`.
@@ -124,7 +126,7 @@ def requirements() -> set[Requirement]:
         nodes = nodes_of(Case(1, target))
         possible = tuple(name for name, feature in FEATURES.items() if feature.nodes_min <= nodes)
         actions = (name for name in DRAWS if name.startswith("operator:") and DRAWS[name].feature in ("", *possible))
-        required |= {(target, name) for name in (*possible, *actions)}
+        required |= {(target, name) for name in (*possible, *actions) if nodes == 1 or name not in ON_ONE_NODE}
     return required
 
 

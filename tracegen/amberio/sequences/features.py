@@ -346,6 +346,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "site_loss": Feature(
         OBJECTS | BUCKETS | RIGHTS | ORIGIN | TABLES | VOLUMES,
         0.5,
+        {"recovery": {"volumes_every_s": 20}},  # within the time for which LoseSite waits until all is saved
         excludes=("disk_backups",),
         shape=DURABLE,
         wants=("write_through", "write_back", "exclusive_origins"),
