@@ -8,7 +8,7 @@ import zipfile
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
-from checker.identity import gist
+from tracegen.amberio.mutants.catalogue import SOURCES
 from tracegen.amberio.search.aiming.change import git
 
 REPLAY_S_MAX: Final = 600
@@ -29,7 +29,7 @@ class OnBase(NamedTuple):
     """The result of a failed run's test on the base revision.
 
     Attributes:
-        result: Whether the test "passes" there, or fails with the "same" findings. Otherwise it is "unknown" whether
+        result: Whether the test "passes" there, or fails with the "same" message. Otherwise it is "unknown" whether
             the change has caused the failure.
         text: A sentence for the user.
     """
@@ -63,11 +63,8 @@ def replay_on_base(test: Path, failure: str, tree: Path, name: str) -> OnBase:
         return OnBase("unknown", f"{unknown}: on {name}, the run did not end within {REPLAY_S_MAX} s")
     if done.returncode == 0:
         return OnBase("passes", f"the change caused this: the same run passes on {name}")
-    if done.returncode == _FAILED and _gists(done.stdout) == _gists(failure):
+    # A similar message does not suffice, because an old bug could then hide a new one with the same kind of symptom.
+    if done.returncode == _FAILED and done.stdout.replace(str(tree), str(SOURCES)).strip() == failure.strip():
         return OnBase("same", f"the change did not cause this: the same run fails in the same way on {name}")
     last_line = (done.stdout if done.returncode == _FAILED else done.stderr).strip().rpartition("\n")[2]
     return OnBase("unknown", f"{unknown}: on {name}, the run ends with {last_line.strip():.200}")
-
-
-def _gists(message: str) -> list[str]:
-    return [gist(line) for line in message.strip().splitlines()]

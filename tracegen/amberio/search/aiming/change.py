@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple, Self
 
@@ -50,7 +51,7 @@ class Change:
 
     Attributes:
         unmeasured: The places of the changes that coverage cannot show, such as "impl/a.py:7" for a constant. A file
-            that is not Python, or from which a definition was removed, has no line.
+            that is not Python, or from which a definition or a whole block was removed, has no line.
     """
 
     base: str
@@ -79,7 +80,7 @@ class Change:
         files |= _listed(root, "ls-files", "--others", "--exclude-standard")
         old = _listed(root, "ls-tree", "-r", "--name-only", change.base)
         before = {
-            file: git(root, "show", f"{change.base}:{file}").decode() if file in old else ""
+            file: git(root, "show", f"{change.base}:{file}").decode("utf-8-sig", "replace") if file in old else ""
             for file in filter(is_of_server, files)
         }
         after = dict.fromkeys(before, "") | server_sources(root)
@@ -93,8 +94,12 @@ class Change:
 
     def compare(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
         """Add the differences between the earlier sources of the changed files and the present sources of all files."""
-        old, new = _Revision({**after, **before}), _Revision(after)
+        old, new = _Revision({**after, **before}, f" in {self.base:.10}"), _Revision(after)
         redefined = {file: self._compare_definitions(file, old[file][""], new[file][""]) for file in sorted(before)}
+        for file in sorted(before):
+            edits = (_edits(own, new[file].get(name, ())) for name, own in old[file].items() if name)
+            if file not in self.unmeasured and not all(each.witnesses for each in chain(*edits)):
+                self.unmeasured.append(file)
         for file, source in sorted(after.items()):
             visible = (own for of, own in redefined.items() if of == file or _imports(source, of))
             names = {name for own in visible for name in own if name in source}
@@ -112,10 +117,9 @@ class Change:
 
     def _compare_definitions(self, file: str, old: Sequence[Statement], new: Sequence[Statement]) -> set[str]:
         """Note the changed statements outside functions as unmeasured, and return the names that they define."""
-        old_ids, new_ids = {each.id for each in old}, {each.id for each in new}
-        added, removed = (
-            [each.node for each in own if each.id not in others] for own, others in ((new, old_ids), (old, new_ids))
-        )
+        edits = list(_edits(old, new))
+        added = [each.node for edit in edits for each in edit.added]
+        removed = [each.node for edit in edits for each in edit.removed]
         places = [f"{file}:{node.lineno}" for node in added]
         is_removed = len(removed) > len(added) or _defined(removed) - _defined(added)
         self.unmeasured += [*places, file] if is_removed else places
@@ -124,8 +128,8 @@ class Change:
 
 def server_sources(root: Path) -> dict[str, str]:
     """Return the source of each of the server's modules, by its path in the checkout `root`."""
-    files = (path.relative_to(root).as_posix() for path in (root / SERVER).rglob("*.py"))
-    return {file: (root / file).read_text(encoding="utf-8") for file in sorted(files) if is_of_server(file)}
+    files = (path.relative_to(root).as_posix() for path in (root / SERVER).rglob("*.py") if path.is_file())
+    return {file: (root / file).read_text("utf-8-sig", "replace") for file in sorted(files) if is_of_server(file)}
 
 
 def git(root: Path, *arguments: str) -> bytes:
@@ -145,14 +149,14 @@ def _listed(root: Path, command: str, *arguments: str) -> set[str]:
 class _Revision(dict[str, defaultdict[str, list[Statement]]]):
     """The statements of the server by file and by function. A file is parsed when it is first needed."""
 
-    def __init__(self, sources: Mapping[str, str]) -> None:
-        self._sources = sources
+    def __init__(self, sources: Mapping[str, str], where: str = "") -> None:
+        self._sources, self._where = sources, where
 
     def __missing__(self, file: str) -> defaultdict[str, list[Statement]]:
         try:
             tree = ast.parse(self._sources[file])
         except SyntaxError as error:
-            raise HarnessError(f"{file}:{error.lineno} has a syntax error: {error.msg}") from None
+            raise HarnessError(f"{file}:{error.lineno} has a syntax error{self._where}: {error.msg}") from None
         self[file] = defaultdict(list)
         for each in statements_of(file, tree):
             self[file][each.function].append(each)
@@ -168,21 +172,35 @@ class _Revision(dict[str, defaultdict[str, list[Statement]]]):
         return [each for file in files for each in self.in_functions(file) if repr(name) in each.text]
 
 
-def _differing(old: Sequence[Statement], new: Sequence[Statement]) -> Iterator[Statement]:
-    """Yield the statements of `new` that differ, and for removed ones the nearest statement of the same block."""
-    earlier, later = ([(each.depth, each.text) for each in own] for own in (old, new))
-    for kind, removed_at, _, start, end in SequenceMatcher(None, earlier, later, autojunk=False).get_opcodes():
-        if kind == "delete" and new:
-            adjacent = reversed(new[max(start - 1, 0) : start + 1])
-            yield min(adjacent, key=lambda each: abs(each.depth - old[removed_at].depth))
-        elif kind != "equal":
-            yield from new[start:end]
+class _Edit(NamedTuple):
+    """Consecutive statements that replace others. `adjacent` are the statements that now follow and precede them."""
+
+    removed: Sequence[Statement]
+    added: Sequence[Statement]
+    adjacent: Sequence[Statement]
+
+    @property
+    def witnesses(self) -> Sequence[Statement]:
+        """The statements whose execution shows that a run has arrived here. A removed block leaves none."""
+        return self.added or [each for each in self.adjacent if each.blocks == self.removed[0].blocks][:1]
+
+
+def _edits(old: Sequence[Statement], new: Sequence[Statement]) -> Iterator[_Edit]:
+    earlier, later = ([(each.blocks, each.text) for each in own] for own in (old, new))
+    for kind, old_start, old_end, start, end in SequenceMatcher(None, earlier, later, autojunk=False).get_opcodes():
+        if kind != "equal":
+            yield _Edit(old[old_start:old_end], new[start:end], [*new[end:][:1], *new[:start][-1:]])
+
+
+def _differing(old: Sequence[Statement], new: Sequence[Statement]) -> list[Statement]:
+    """Return the statements of `new` that differ, and for removed ones the nearest statement."""
+    return [each for edit in _edits(old, new) for each in edit.witnesses or edit.adjacent[:1]]
 
 
 def _changed_functions(file: str, old: _Revision, new: _Revision, redefined: Set[str]) -> Iterator[ChangedFunction]:
     for function in filter(None, new[file]):
         earlier, own, name = old[file][function], new[file][function], function.rpartition(".")[2]
-        differing, replaced = list(_differing(earlier, own)), list(_differing(own, earlier))
+        differing, replaced = _differing(earlier, own), _differing(own, earlier)
         found = [each for each in own if each in differing or not redefined.isdisjoint(names_in([each]))]
         if found or name in redefined:
             edited = names_in(differing) ^ names_in(replaced)

@@ -24,13 +24,14 @@ class Statement(NamedTuple):
         function: The qualified name of the outermost function around the statement. It is "" for a statement that runs
             on import, which is not measured.
         text: The statement's syntax tree as text, which comments and formatting do not affect.
-        depth: The number of blocks around the statement.
+        blocks: The blocks around the statement, from the outermost. They are names of fields, such as "orelse", and
+            the heads of `except` and `case` clauses.
     """
 
     id: int
     function: str
     text: str
-    depth: int
+    blocks: tuple[str, ...]
     node: ast.stmt
 
 
@@ -42,11 +43,11 @@ def is_of_server(file: str) -> bool:
 def statements_of(file: str, tree: ast.Module) -> list[Statement]:
     """Return a module's statements in their order, without docstrings. `file` is its path in the repository."""
     seen, found = Counter[str](), []
-    for node, function, depth in _walk(tree, "", "", 0):
+    for node, function, blocks in _walk(tree, "", "", ()):
         text = _text(node)
         seen[key := f"{file} {function} {text}"] += 1
         digest = blake2b(f"{key} {seen[key]}".encode(), digest_size=6).digest()
-        found.append(Statement(int.from_bytes(digest) * POINTS_MAX, function, text, depth, node))
+        found.append(Statement(int.from_bytes(digest) * POINTS_MAX, function, text, blocks, node))
     return found
 
 
@@ -56,21 +57,23 @@ def statement_of(point: int) -> int:
 
 
 def names_in(statements: Iterable[Statement]) -> set[str]:
-    """Return the identifiers, and the strings of a single word, that occur in statements."""
-    return {name for each in statements for name in re.findall(r"'(\w+)'", each.text)}
+    """Return the identifiers, and the strings of a single word, that occur in statements or their clauses."""
+    return {name for each in statements for name in re.findall(r"'(\w+)'", "".join((*each.blocks, each.text)))}
 
 
-def _walk(parent: ast.AST, scope: str, function: str, depth: int) -> Iterator[tuple[ast.stmt, str, int]]:
-    for node in (each for block in BLOCKS for each in getattr(parent, block, ())):
+def _walk(
+    parent: ast.AST, scope: str, function: str, outer: tuple[str, ...]
+) -> Iterator[tuple[ast.stmt, str, tuple[str, ...]]]:
+    for block, node in ((name, each) for name in BLOCKS for each in getattr(parent, name, ())):
+        blocks = (*outer, block if isinstance(node, ast.stmt) else _text(node))
         if isinstance(node, ast.stmt) and not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
-            yield node, function, depth
+            yield node, function, blocks
         is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
         inner_scope = f"{scope}{node.name}." if isinstance(node, ast.ClassDef) else scope
-        yield from _walk(node, inner_scope, function or (scope + node.name if is_function else ""), depth + 1)
+        yield from _walk(node, inner_scope, function or (scope + node.name if is_function else ""), blocks)
 
 
 def _text(node: ast.AST) -> str:
-    """Return a statement without its blocks, but with the heads of its `except` and `case` clauses."""
+    """Return a statement or a clause without its blocks."""
     head = type(node)(**{name: [] if name in BLOCKS else value for name, value in ast.iter_fields(node)})
-    clauses = (*getattr(node, "handlers", ()), *getattr(node, "cases", ()))
-    return ast.dump(head, annotate_fields=False) + "".join(map(_text, clauses))
+    return ast.dump(head, annotate_fields=False)

@@ -48,6 +48,43 @@ def test_a_change_has_the_statements_that_it_affects(find: str, replacement: str
     assert change_of(find, replacement).not_executed(set()) == [f"impl/a.py:{line}" for line in lines]
 
 
+BLOCKS = """\
+class Pair:
+    first: int
+    second: int
+def check(size):
+    try:
+        note(1)
+    except KeyError:
+        note(2)
+    if size:
+        note(3)
+        note(4)
+    else:
+        note(5)
+def other():
+    note(6)
+"""
+
+
+@pytest.mark.parametrize(
+    ("find", "replacement", "lines", "is_measured"),
+    [
+        ("KeyError", "OSError", [8], True),
+        ("    else:\n", "", [12], True),
+        ("        note(4)\n", "", [10], True),
+        ("    else:\n        note(5)\n", "", [11], False),
+        ("note(6)", "...", [], False),
+        ("first: int\n    second", "second: int\n    first", [], False),
+    ],
+)
+def test_a_change_of_structure_is_not_credited_to_another_block(
+    find: str, replacement: str, lines: list[int], is_measured: bool
+) -> None:
+    (change := Change("base")).compare({"impl/a.py": BLOCKS}, {"impl/a.py": BLOCKS.replace(find, replacement)})
+    assert (change.not_executed(set()), not change.unmeasured) == ([f"impl/a.py:{line}" for line in lines], is_measured)
+
+
 def test_a_changed_constant_is_reported_as_not_measured() -> None:
     assert change_of("= 3", "= 4").unmeasured == ["impl/a.py:1"]
 
@@ -157,7 +194,12 @@ def test_the_cache_joins_searches_and_ignores_damage(tmp_path: Path, monkeypatch
 
 @pytest.mark.parametrize(
     ("on_base", "result"),
-    [("pass", "passes"), ("assert 0, 'lost k2'", "same"), ("assert 0, 'stuck'", "unknown"), ("import gone", "unknown")],
+    [
+        ("pass", "passes"),
+        ("assert 0, 'lost k1'", "same"),
+        ("assert 0, 'lost k2'", "unknown"),
+        ("import gone", "unknown"),
+    ],
 )
 def test_only_the_same_failure_on_the_base_clears_a_change(on_base: str, result: str, tmp_path: Path) -> None:
     (tmp_path / "impl.py").write_text(on_base)
