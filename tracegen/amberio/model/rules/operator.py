@@ -12,7 +12,7 @@ from typing import Final
 from tracegen.amberio.model.request import Request, rule
 from tracegen.amberio.model.rules.versions import is_locked
 from tracegen.amberio.model.state import Snapshot, State
-from tracegen.amberio.model.steps import ROOT, Content, Step
+from tracegen.amberio.model.steps import ACCOUNTS, ROOT, Content, Step
 
 FEATURE_OF: Final = {
     **dict.fromkeys(("RestartAll", "CutPower", "ChangeSetting", "ChangeAgreedSetting"), "restarts"),
@@ -129,6 +129,7 @@ def steps_of_filling(state: State, step: Step) -> Iterator[Step]:
     """
     name, numbers = step.parameters["Bucket"], count(-100 * step.number, -1)
     api, caller = ("cloud", ROOT) if name in state.cloud else ("s3", state.buckets[name].owner)
+    caller = caller if caller in ACCOUNTS else ROOT  # Only the users of a tenant have keys.
     for position, key in enumerate(step.parameters.get("keys", ())):
         body = Content(step.number, 200 + position)
         yield Step(next(numbers), caller, f"{api}:PutObject", Bucket=name, Key=key, Body=body)
