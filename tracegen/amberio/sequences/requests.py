@@ -97,7 +97,7 @@ class Requests:
 
         try:
             served = await self._in_outage(step, promise, attempt) if promise else None
-            reply = served or await retried(attempt)
+            reply: Reply = await retried(attempt) if served is None else served
             if step.is_repeated and not unknown:
                 unknown = 1
                 reply = await retried(attempt)
