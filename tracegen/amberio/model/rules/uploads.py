@@ -171,7 +171,10 @@ def _upload(request: Request, bucket: Bucket, action: str) -> Upload:
 
 
 def _condition_keys(request: Request, bucket: Bucket, upload: Upload | None) -> Document:
-    """Return the condition keys of a later request of an upload. A shared bucket checks `_INHERITED` only once."""
+    """Return the condition keys of a request that adds a part to an upload, or completes the upload.
+
+    In a shared bucket, conditions on the keys in `_INHERITED` are checked only when the upload is created.
+    """
     inherited = (
         upload.condition_keys if upload and upload.key == request["Key"] and not bucket.origin else {WAIVED: _INHERITED}
     )

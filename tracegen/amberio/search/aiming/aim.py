@@ -130,7 +130,7 @@ def mentioned(function: ChangedFunction) -> list[str]:
 
 
 def _rings(function: ChangedFunction) -> list[set[int]]:
-    """Return the ids of the statements at each of the distances from a change that `NEARNESS` lists."""
+    """Return four sets of statement ids: those of the change, its function, the related statements, and its file."""
     rings = ([*function.changed, *function.replaced], function.statements, function.related, function.neighbours)
     return [{each.id for each in ring} for ring in rings]
 

@@ -173,7 +173,10 @@ class _Revision(dict[str, defaultdict[str, list[Statement]]]):
 
 
 class _Edit(NamedTuple):
-    """Consecutive statements that replace others. `adjacent` are the statements that now follow and precede them."""
+    """One place at which two revisions differ, like a hunk of a diff.
+
+    `adjacent` has the new revision's statement after that place, and then the one before it, if they exist.
+    """
 
     removed: Sequence[Statement]
     added: Sequence[Statement]

@@ -8,7 +8,7 @@ from tracegen.amberio.sequences.draws.draw import LISTED_KEYS, TOLERATED_STALL_S
 FILLED_KEYS: Final = 12
 DELETED_KEYS_MAX: Final = 4
 FIRST_WAITS: Final = 20
-"""The approximate number of waits in the server until a list has its first page."""
+"""About how often the server waits for a disk, a peer or the origin while it builds a list's first page."""
 
 
 @draws("operator:FillBucket", feature="long_lists")
