@@ -5,11 +5,8 @@ neither the protocols of clients nor how a path is stored.
 """
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import suppress
 
-import msgspec
-
-from impl.base.errors import InvalidArgument, Overloaded, VersionNotLoaded
+from impl.base.errors import InvalidArgument
 from impl.base.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
@@ -24,11 +21,11 @@ from impl.base.model import (
 from impl.base.requester import ARRIVAL
 from impl.node import status
 from impl.node.context import NodeContext
-from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.interface import BodySource, Listing, MemberStatus, ObjectListing, Written, inline
 from impl.node.store import ListQuery, ObjectStore
 from impl.node.versions.flusher import Flusher
-from impl.node.versions.reading import READS_MAX, indexed_body, load_for
+from impl.node.versions.loading import VersionLoader
+from impl.node.versions.reading import indexed_body
 from impl.protocol.change import Result, is_attempt_of, resolved
 from impl.protocol.etags import legacy_etag
 from impl.protocol.events import Outcome
@@ -61,7 +58,7 @@ class Node:
         self._random = context.random
         self.load = context.load
         self.flusher = Flusher(self, store.apply_internal)
-        self._loading = AttemptQueues(self.advanced)
+        self._loader = VersionLoader(self)
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
         """Return the slot of a path, and the replica set of that slot."""
@@ -322,18 +319,7 @@ class Node:
 
     async def _change(self, path: str, change: Write) -> Written:
         """Apply a change. If it needs versions that have left the head, load those and try again."""
-        try:
-            return await self._apply(path, change)
-        except VersionNotLoaded:
-            await self._loading.take(path)  # or each would make the loads of the others out of date
-        try:
-            for _ in range(READS_MAX):
-                load = await load_for(self, path, change)
-                with suppress(VersionNotLoaded):
-                    return await self._apply(path, msgspec.structs.replace(change, load=load))
-        finally:
-            self._loading.give_back(path)
-        raise Overloaded(f"the versions of {path!r} are changing too often; slow down")
+        return await self._loader.apply(path, change, self._apply)
 
     async def _apply(self, path: str, change: Write) -> Written:
         result, outcome, replicas = await self._store.apply(path, change)

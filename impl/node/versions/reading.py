@@ -6,13 +6,14 @@ errors of reads and lists, such as NoQuorum.
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from typing import Final
+from typing import Final, Protocol
 
 from msgspec.structs import replace
 
 from impl.base.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
 from impl.base.model import NULL_VERSION, VERSION_ID_MAX, Head, Version, version_id_of, version_path, versions_prefix
-from impl.node.interface import Node, ObjectWriter
+from impl.node.interface import Listing, Node, ObjectWriter
+from impl.node.versions.flusher import HeadReader
 from impl.protocol.change import removes_current, resolved, target_of
 from impl.protocol.operations import Write
 from impl.protocol.versions import (
@@ -29,6 +30,12 @@ from impl.protocol.versions import (
 
 READS_MAX: Final = 16
 """The maximum number of attempts to read a version that other requests keep changing."""
+
+
+class VersionSource(HeadReader, Protocol):
+    """The part of a node with which the registers of versions are read and listed."""
+
+    async def list(self, prefix: str, limit: int, after: str | None, include_deleted: bool) -> Listing: ...
 
 
 async def head_with(node: ObjectWriter, path: str, version_id: int | None) -> Head | None:
@@ -74,7 +81,7 @@ async def resuming_position(node: Node, path: str, head: Head, last_id: int) -> 
 
 
 async def versions_of(
-    node: Node, path: str, head: Head, below: int = VERSION_ID_MAX, wanted: int | None = None
+    node: VersionSource, path: str, head: Head, below: int = VERSION_ID_MAX, wanted: int | None = None
 ) -> AsyncGenerator[Version, None]:
     """Yield the versions of a path, newest first, from its head and from their own registers.
 
@@ -104,7 +111,7 @@ async def versions_of(
         yield known.pop()
 
 
-async def load_for(node: Node, path: str, change: Write) -> Load | None:
+async def load_for(node: VersionSource, path: str, change: Write) -> Load | None:
     """Read from their own registers the versions that a change needs, and that the path's head lacks.
 
     Return the value for the change's `load` field, or None if nothing has to be loaded.
@@ -153,7 +160,7 @@ async def indexed_body(node: Node, path: str, version: Head, start: int, end: in
             yield piece
 
 
-async def _read(node: ObjectWriter, path: str, head: Head, version_id: int) -> tuple[Version, ...]:
+async def _read(node: HeadReader, path: str, head: Head, version_id: int) -> tuple[Version, ...]:
     """Read a version from its register, as a 1-tuple. Return () if it is gone, or a later null version is there."""
     register = await node.head(version_path(path, version_id))
     if register is None or position_in(register) != position_of(head, version_id):
@@ -161,7 +168,7 @@ async def _read(node: ObjectWriter, path: str, head: Head, version_id: int) -> t
     return (version_in(register, version_id),)
 
 
-async def _listed(node: Node, path: str, below: int, wanted: int | None) -> AsyncGenerator[Version, None]:
+async def _listed(node: VersionSource, path: str, below: int, wanted: int | None) -> AsyncGenerator[Version, None]:
     first, most = version_path(path, below), node.advanced.list_page_paths
     after: str | None = first
     limit = min(wanted or most, most)

@@ -30,6 +30,7 @@ from impl.node.coordinator import locks
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
+from impl.node.versions.loading import VersionLoader
 from impl.origin.bucket import labels
 from impl.origin.exclusive.foreign import require_no_loss
 from impl.origin.exclusive.importer import checked
@@ -54,6 +55,7 @@ class Conflicts:
         resolver: Resolver,
         shipper: Shipper,
         quarantine: OriginQuarantine,
+        loader: VersionLoader,
         *,
         reader: Reader,
         coordinator: Coordinator,
@@ -65,6 +67,7 @@ class Conflicts:
         self._resolver = resolver
         self._shipper = shipper
         self.quarantine = quarantine
+        self._loader = loader
         self._reader = reader
         self._coordinator = coordinator
         self._uploads = uploads
@@ -202,7 +205,7 @@ class Conflicts:
             clearance=Clearance(context.liveness.clocks.quorum_time().earliest_ms, False),
             terms=replace(change.terms, origin=head.origin, hides=route.own_lookup_id),
         )
-        result = (await self._coordinator.run(path, change)).result
+        result = (await self._loader.apply(path, change, self._coordinator.run)).result
         if result.is_forbidden:
             raise locks.refusal(path, change, result.lock)
         if result.outcome == "refused" or result.head is None:

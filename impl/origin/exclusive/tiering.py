@@ -49,6 +49,7 @@ from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import Source
 from impl.node.register_store import RegisterStore
 from impl.node.versions.flusher import Flusher
+from impl.node.versions.loading import VersionLoader
 from impl.origin.bucket import labels
 from impl.origin.definition import ALL_BUCKETS
 from impl.origin.disk.file import Usage
@@ -144,8 +145,9 @@ class Tiering(Job):
         paged = PagedBodies(context, resolver, fetcher, uploads, pages)
         restorer_with = partial(Restorer, context, resolver, lookup, self.writer, fetcher, uploads)
         self.versions = VersionRegisters(
-            context, registers, lookup, assigner, restorer_with(VersionBodies(paged, reader))
+            context, registers, lookup, self.overlay, assigner, restorer_with(VersionBodies(paged, reader))
         )
+        self.loader = VersionLoader(self.versions)
 
         # Shipping
         stager = Stager(
@@ -158,7 +160,7 @@ class Tiering(Job):
         self.refusals = refusals = OriginQuarantine(context, resolver, shipper)
         self.running = self._shipper.running
         self.conflicts = Conflicts(
-            context, resolver, shipper, refusals, reader=reader, coordinator=coordinator, uploads=uploads
+            context, resolver, shipper, refusals, self.loader, reader=reader, coordinator=coordinator, uploads=uploads
         )
         self._lanes = Lanes(context, resolver, shipper, refusals)
 

@@ -150,4 +150,5 @@ class StaleCopies:
 
     async def _run(self, path: str, head: Head | None, change: Write) -> None:
         same = Condition("generation_is", generation=head.generation if head else 0)
-        await self._coordinator.run(path, replace(change, condition=same, updated_at_ms=self._context.clock.now_ms()))
+        change = replace(change, condition=same, updated_at_ms=self._context.clock.now_ms())
+        await self._tiering.loader.apply(path, change, self._coordinator.run)

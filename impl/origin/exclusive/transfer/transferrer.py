@@ -313,5 +313,5 @@ class Transferrer:
             clearance=Clearance(self._node.quorum_time().earliest_ms),
             terms=OriginTerms(reassigns=head.generation),
         )
-        if (result := (await self._coordinator.run(path, change)).result).is_forbidden:
+        if (result := (await self._tiering.loader.apply(path, change, self._coordinator.run)).result).is_forbidden:
             raise locks.refusal(path, change, result.lock)

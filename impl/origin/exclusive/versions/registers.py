@@ -1,13 +1,15 @@
-"""Writes the registers of versions during a flush, so that each is queued for the origin of its object."""
+"""Reads and writes the registers of versions, so that each is found at, and queued for, the origin of its object."""
 
 from impl.base.model import Head, is_version
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
+from impl.node.interface import Listing
 from impl.node.register_store import RegisterStore
-from impl.node.store import Confirm
+from impl.node.store import Confirm, ListQuery
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.missing_bodies import report_lost_version, watching
+from impl.origin.exclusive.overlay import Overlay
 from impl.origin.exclusive.paged import PagedBodies, Pieces
 from impl.origin.exclusive.restorer import Restorer
 from impl.protocol.change import Result
@@ -29,16 +31,28 @@ class VersionBodies:
 
 
 class VersionRegisters:
-    """The store through which a `Flusher` reads and writes version registers, so that they are queued for origins."""
+    """The store through which a `Flusher` and a `VersionLoader` use the registers of versions that have origins."""
 
     def __init__(
-        self, context: NodeContext, registers: RegisterStore, lookup: Lookup, assigner: Assigner, restorer: Restorer
+        self,
+        context: NodeContext,
+        registers: RegisterStore,
+        lookup: Lookup,
+        overlay: Overlay,
+        assigner: Assigner,
+        restorer: Restorer,
     ) -> None:
         self.advanced = context.settings.advanced
         self.head = lookup.head
         self._registers = registers
+        self._overlay = overlay
         self._assigner = assigner
         self._restorer = restorer
+
+    async def list(self, prefix: str, limit: int, after: str | None, include_deleted: bool) -> Listing:
+        """Return a page of registers, including those that a recovered site must first import from the origin."""
+        query = ListQuery(prefix, limit, after, include_deleted)
+        return await self._overlay.page(*query) or await self._registers.list(query)
 
     async def flush(self, path: str, change: Change, confirm: Confirm | None) -> Result:
         """Apply an internal change, as `ObjectStore.apply_internal` does, and queue a version for its origin.

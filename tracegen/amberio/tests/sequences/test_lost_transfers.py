@@ -11,6 +11,7 @@ import pytest
 
 from impl.base.errors import Overloaded
 from impl.base.model import Head
+from impl.config.limits import AdvancedSettings
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.transfer.stale_copies import StaleCopies
 from impl.origin.exclusive.transfer.transferrer import Transferrer
@@ -150,6 +151,24 @@ def test_what_is_deleted_during_a_move_stays_deleted(is_versioned: bool) -> None
         await site.operator.await_transfer(BUCKET)
         expect("the versions after the move", await site.versions(), before)
         await site.operator.call("cloud:GetObject", Bucket=FIRST, Key="found")
+
+    follow(script)
+
+
+def test_an_object_is_left_to_its_origin_although_it_once_had_many_versions() -> None:
+    async def script(site: Site) -> None:
+        await site.fill(is_versioned=True)
+        await site.attach()
+        for _ in range(AdvancedSettings().head_versions_max + 1):
+            await site.s3("PutObject", Key="left", Body=b"old")
+        await site.s3("PutBucketVersioning", VersioningConfiguration={"Status": "Suspended"})
+        await site.s3("PutObject", Key="left", Body=b"new")
+        for key, version, _ in await site.versions():
+            if version != "null":
+                await site.s3("DeleteObject", Key=key, VersionId=version)
+        await site.detach("leave")
+        expect("the versions in the cluster", await site.versions(), [])
+        await site.operator.call("cloud:GetObject", Bucket=FIRST, Key="left")
 
     follow(script)
 
