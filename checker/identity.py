@@ -10,6 +10,8 @@ NOT_RECOVERED: Final = "not-recovered"
 PROBLEM: Final = "problem"
 """The name of any other anomaly outside the traces and the history, such as a node that ends by itself."""
 GIST_CHARACTERS: Final = 60
+_GROUP_FRAME: Final = " |+-"
+"""The characters with which Python draws a frame around the traceback of an `ExceptionGroup`."""
 _VARYING: Final = re.compile(r"(?<!\w)b?'[^']*'|\"[^\"]*\"|(?<!exit code )(?<!exit code -)\b\w*\d[\w.]*")
 
 
@@ -35,8 +37,14 @@ class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
 def gist(message: str) -> str:
     """Return the beginning of a message without the parts that differ between runs: numbers, ids and quoted text.
 
-    For example, the gist of "n2 ended with exit code 3" is "_ ended with exit code 3". The gist of a Python traceback
-    is that of its last line.
+    For example, the gist of "n2 ended with exit code 3" is "_ ended with exit code 3". Only the `main_line` counts.
     """
+    return _VARYING.sub("_", main_line(message))[:GIST_CHARACTERS].strip()
+
+
+def main_line(message: str) -> str:
+    """Return the first line of a message. For a Python traceback, return the last line, which names the exception."""
     lines = message.strip().splitlines() or [""]
-    return _VARYING.sub("_", lines[-1] if "Traceback" in lines[0] else lines[0])[:GIST_CHARACTERS].strip()
+    if "Traceback" not in lines[0]:
+        return lines[0]
+    return next(filter(None, (line.lstrip(_GROUP_FRAME) for line in reversed(lines))))

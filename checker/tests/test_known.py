@@ -1,6 +1,7 @@
 """The identity of a finding, and what an entry in the file of known findings does and does not excuse."""
 
 import json
+import traceback
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ from typer.testing import CliRunner
 
 from checker.cli.main import app
 from checker.errors import CannotCheck
+from checker.identity import gist
 from checker.known import KnownFinding, read_known, tolerating
 from checker.operations import Fault, Operation
 from checker.report import as_junit, as_text
@@ -130,3 +132,9 @@ def test_two_conjuncts_that_call_one_operator_are_two_findings(tmp_path: Path) -
     events = [{"event": "Put", "key": f"k{b}", "a": 1 - b, "b": b} for b in (0, 1)]
     (log := tmp_path / "log.ndjson").write_text("".join(json.dumps(each) + "\n" for each in events))
     assert [*map(str, verify(log, Options(manifest)).findings)] == ["Put: IsZero(a): v = 0", "Put: IsZero(b): v = 0"]
+
+
+def test_a_crash_within_a_group_of_tasks_is_identified_by_its_exception() -> None:
+    with pytest.raises(ExceptionGroup) as crash:
+        raise ExceptionGroup("tasks have failed", [KeyError("n2")])
+    assert gist("".join(traceback.format_exception(crash.value))) == "KeyError: _"

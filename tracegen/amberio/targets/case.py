@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from checker.identity import main_line
 from checker.verdict import RUN, Anomaly, Check, Verdict
 from tracegen.amberio.cluster.checking import HARNESS
 from tracegen.amberio.cluster.reached import Reached
@@ -117,8 +118,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def headline(self) -> str:
         """A one-line summary of the first anomaly, or "" if there is none."""
-        lines = self.found[0].strip().splitlines() if self.found else [""]
-        return lines[-1] if "Traceback" in lines[0] else lines[0]
+        return main_line(self.found[0]) if self.found else ""
 
 
 def findings(verdict: Verdict) -> tuple[str, ...]:

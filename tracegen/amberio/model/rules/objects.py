@@ -196,7 +196,7 @@ def delete_objects(request: Request) -> Document:
     for at, entry in enumerate(entries := request["Delete"]["Objects"]):
         named = {"Key": entry["Key"], "VersionId": entry.get("VersionId")}
         step = request.step.but(**named, IfMatch=entry.get("ETag"), IfMatchSize=entry.get("Size"))
-        one = Request(request.state, step, f" of entry {at}")
+        one = Request(request.state, step, f" of entry {at}{request.attempt}")
         one.checked = request.checked
         with suppress(Refusal):
             result = delete_object(one)

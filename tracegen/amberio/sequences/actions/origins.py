@@ -88,8 +88,11 @@ async def cycle_origin(operator: ModelOperator, bucket: str, prefix: str, modes:
         await operator.await_transfer(bucket)
         await _check_bodies(operator, bucket, url)
         await flush(operator, bucket)
-    for version in operator.state.buckets[bucket].objects.get(deleted, ()):
-        await operator.call("s3:DeleteObject", Bucket=bucket, Key=deleted, VersionId=version.id)
+    if deleted:  # the model may not have learned the ids of its versions
+        listed = await operator.call("s3:ListObjectVersions", Bucket=bucket, EncodingType="url")
+        for version in (*listed.get("Versions", ()), *listed.get("DeleteMarkers", ())):
+            if version["Key"] == deleted:
+                await operator.call("s3:DeleteObject", Bucket=bucket, Key=deleted, VersionId=version["VersionId"])
     await detach(operator, bucket)
 
 
