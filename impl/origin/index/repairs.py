@@ -6,17 +6,20 @@ No promise depends on this. But one unknown key makes all lists of its range fai
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
 from contextvars import copy_context
-from typing import Final
+from typing import Final, TypeVar
 
 from impl.base.environment import Random
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, Overloaded
 from impl.origin.pages.calls import CacheCalls
 
 PENDING_MAX: Final = 4096
 CONCURRENT_MAX: Final = 8
 DELAYS_S: Final = (0.0, 0.0, 0.2, 1.0, 5.0, 25.0, 125.0, 625.0)
 """The mean waits before attempts. They grow, because busy clients or a failing link can spoil one after another."""
+FILL_ATTEMPTS_MAX: Final = 4
+"""The number of attempts for which a caller of `fill` waits."""
 
+T = TypeVar("T")
 Step = Callable[[], Awaitable[object]]
 
 
@@ -46,10 +49,21 @@ class Repairs:
         """Record that a race or a failure has kept a response out of the index. Attempts in progress are repeated."""
         self._discarded += 1
 
+    async def fill(self, read_index: Step, ask_origin: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of `ask_origin`, which is repeated if a race has kept its response out of the index.
+
+        Raises Overloaded if that happens in every attempt, and the errors of the two functions.
+        """
+        for delay_s in DELAYS_S[:FILL_ATTEMPTS_MAX]:
+            await self._pause(delay_s)
+            discarded, response = self._discarded, await ask_origin()
+            if self._discarded == discarded or await read_index():
+                return response
+        raise Overloaded("concurrent requests keep the origin's response out of the cache; try again")
+
     async def _repair(self, read_index: Step, ask_origin: Step) -> None:
         for delay_s in DELAYS_S:
-            # Without jitter, repairs of the same range would spoil each other in every attempt.
-            await asyncio.sleep(delay_s and delay_s * (0.5 + self._random.uniform()))
+            await self._pause(delay_s)
             try:
                 async with self._turns:
                     if await read_index():
@@ -61,3 +75,7 @@ class Repairs:
             except AmberioError as error:
                 if error.status < 500:
                     return
+
+    async def _pause(self, delay_s: float) -> None:
+        # Without jitter, attempts for the same range would spoil each other every time.
+        await asyncio.sleep(delay_s and delay_s * (0.5 + self._random.uniform()))

@@ -8,6 +8,7 @@ import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import ExitStack, aclosing, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -121,6 +122,23 @@ class SharedBucket:
         if not query.limit or query.keys.start >= query.keys.stop:
             return Page({}, [], None), "hit"
         return await self.lookups.page(self.name, self.origin.id, query, self._ages(max_age_s), may_jump=may_jump)
+
+    async def warm_entry(self, key: str, wanted: Wanted | None) -> Found:
+        """Look a key up as `lookup` does, but never accept an expired entry, and repeat a lookup that loses a race.
+
+        Raises Overloaded if concurrent requests keep the entry out of the index.
+        """
+        read_index = partial(self.index.get, self._key(key), ANY_AGE, with_headers=True)
+        return await self.index.repairs.fill(read_index, partial(self.lookup, key, wanted, self.origin.ttl_s))
+
+    async def warm_page(self, query: PageQuery) -> Page:
+        """List a page at the origin, and repeat a list that loses a race.
+
+        Raises Overloaded if concurrent requests keep the page out of the index.
+        """
+        read_index = partial(self.index.page, self.origin.id, query, ANY_AGE)
+        page, _ = await self.index.repairs.fill(read_index, partial(self.page, query, 0))
+        return page
 
     async def read(self, key: str, found: Found, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         """Yield the bytes [start, stop) of the version of an object that `lookup` has found.

@@ -47,8 +47,8 @@ async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Warming
     """
     if folder := _folder_key(prefix, position):
         with suppress(NegativeResponse):
-            await bucket.lookup(folder, None, bucket.origin.ttl_s)
-    page, _ = await bucket.page(PageQuery(prefix, position.after, STEP_OBJECTS), max_age_s=0)
+            await bucket.warm_entry(folder, None)
+    page = await bucket.warm_page(PageQuery(prefix, position.after, STEP_OBJECTS))
     sizes, is_truncated = {key: each.size_bytes for key, each in page.objects.items()}, page.next_after is not None
     step, spans = _planned(bucket.origin, bucket.pages.block_bytes, sizes, is_truncated, position)
     await asyncio.gather(*(_fetch(bucket, key, span, sizes[key], step) for key, span in spans.items()))
@@ -121,7 +121,7 @@ def _planned(
 
 async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int, step: WarmingStep) -> None:
     try:
-        found = await bucket.lookup(key, Wanted(span.start, span.stop) if span else None, bucket.origin.ttl_s)
+        found = await bucket.warm_entry(key, Wanted(span.start, span.stop) if span else None)
         await bucket.prefetch(key, found, span.start, min(span.stop, found.description.size_bytes))
     except (NegativeResponse, ReplacedMeanwhile) as error:
         step.skipped[key] = str(error)
