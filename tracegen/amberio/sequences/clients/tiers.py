@@ -102,6 +102,8 @@ async def call_exclusive_origin(sender: StepSender, name: str, parameters: dict[
     if key := parameters.pop("label_of", None):
         found = (await call_origin(sender, "HeadObject", {"Bucket": parameters["Bucket"], "Key": key})).document or {}
         label = {field: value for field, value in found.get("Metadata", {}).items() if field in copied}
+        if "amberio-md5" not in label and found.get("ContentLength") == len(parameters["Body"]):
+            label.pop("amberio-sha256", None)  # nothing could tell this object from a corrupt copy, which is refused
         parameters["Metadata"] = parameters.get("Metadata", {}) | label
     reply = await call_origin(sender, name, parameters)
     await asyncio.sleep(0 if is_read(name) else EVICTING_S)
