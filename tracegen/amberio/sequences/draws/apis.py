@@ -52,6 +52,7 @@ def grpc_put(draw: Draw) -> Document:
 @draws("grpc:GetObject", "grpc:GetObjectStream", "grpc:HeadObject", weight=1.5, feature="grpc")
 def grpc_get(draw: Draw) -> Document:
     drawn = _without(objects.get_object(draw), "Response", "PartNumber", "IfRange", "IfModified", "IfUnmodified")
+    drawn = {name: value for name, value in drawn.items() if not str(value).startswith("W/")}  # gRPC has no weak ETags
     has_offset = "=-" not in drawn.get("Range", "") and drawn.get("Range") != "bytes=0-"
     return drawn if has_offset else _without(drawn, "Range")
 
