@@ -14,6 +14,8 @@ from tracegen.core.scenario import DURATION_S_MAX, OVERLAP_MAX, Rotation, Scenar
 from tracegen.faults.registry import PRESETS, fault_table, read_fault, read_glob
 
 ROTATION_MAX: Final = 100
+SEED_MAX: Final = 2**63 - 1
+"""The largest integer of TOML. A search derives seeds of more than 32 bits from its own."""
 S = TypeVar("S", bound=Scenario)
 
 
@@ -68,7 +70,7 @@ def parse_scenario(
         description=reader.text("description"),
         group=reader.text("group", "more"),
         duration_s=reader.number("duration_s", 10.0, 0.0 if reader.has("rotation") else 1.0, DURATION_S_MAX),
-        seed=reader.integer("seed", 1, 0, 2**32),
+        seed=reader.integer("seed", 1, 0, SEED_MAX),
         path=path,
     )
     scenario = read_tables(reader, common)

@@ -8,6 +8,7 @@ from tracegen.amberio.scenarios.generator.short import OPERATIONS, WRITTEN_COST,
 from tracegen.amberio.scenarios.scenario import AmberioScenario, parse
 from tracegen.amberio.search.profiles import WRITTEN, Profile, traits_of
 from tracegen.amberio.targets.table import PROFILES, with_profile
+from tracegen.cli.search import FRESH_SEEDS
 from tracegen.runner.scenario_file import to_toml
 
 pytestmark = pytest.mark.gate
@@ -15,7 +16,7 @@ pytestmark = pytest.mark.gate
 
 @pytest.mark.parametrize("profile", PROFILES)
 def test_a_run_of_a_cluster_is_a_valid_scenario_file_with_few_operations(profile: str) -> None:
-    for case in map(Profile(with_profile(profile)).case, range(20)):
+    for case in map(Profile(with_profile(profile)).case, (*range(10), *FRESH_SEEDS[-10:])):
         assert isinstance(scenario := case.scenario, AmberioScenario)
         assert parse(tomllib.loads(to_toml(scenario)), scenario.path) == scenario
         assert scenario.is_scripted or operations_in(scenario) <= WRITTEN_COST * max(OPERATIONS.values()) + 1
