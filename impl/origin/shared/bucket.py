@@ -105,6 +105,8 @@ class SharedBucket:
             found = await self.lookups.lookup(call)
             if await self._may_be_hidden(key, found.description):
                 found = await self.lookups.lookup(replace(call, ages=MaxAges(0, call.ages.outage_s)))
+                if found.status == "stale" and found.age_s < call.ages.ttl_s:  # it had only exceeded the age of 0
+                    found = replace(found, status="hit")
         except AmberioError:
             note_miss()
             raise

@@ -395,3 +395,11 @@ def test_a_deep_key_that_a_list_may_hide_costs_one_more_lookup(depth: int, reads
     bucket = SharedBucket("bucket", origin, Mock(), Mock(get=get), Mock(lookup=lookup), Mock())
     asyncio.run(bucket.lookup("a/" * depth + "x", None))
     assert (get.await_count, lookup.await_count) == reads
+
+
+@pytest.mark.parametrize(("age_s", "status"), [(59.0, "hit"), (60.0, "stale")])
+def test_a_key_that_a_list_may_hide_is_stale_only_after_the_ttl(age_s: float, status: str) -> None:
+    lookup = AsyncMock(side_effect=[Found(ABSENT), Found(ABSENT, age_s=age_s, status="stale")])  # the origin is slow
+    origin = Origin("id", Location("bucket", "", "http://store"), ttl_s=60, merges_slashes=True)
+    bucket = SharedBucket("bucket", origin, Mock(), Mock(), Mock(lookup=lookup), Mock())
+    assert asyncio.run(bucket.lookup("a/" * 50 + "x", None)).status == status
