@@ -214,13 +214,16 @@ def delete_objects(draw: Draw) -> Document:
     """Draw the parameters of DeleteObjects.
 
     Each key appears either once without a version id, or only with version ids, because the server may process the
-    entries in any order.
+    entries in any order. Under lifecycle rules, only one version of a key appears. A batch is not atomic, so a rule may
+    expire a version that is current only between two entries, and no model can predict whether it does.
     """
     bucket, empties = draw.bucket(), draw.maybe(0.2)
+    versions_max = 1 if "lifecycle" in bucket.settings else None
     entries: list[Document] = []
     for key in dict.fromkeys([draw.key(bucket), draw.key(bucket), *(bucket.objects if empties else ())]):
         if (own := bucket.objects.get(key)) and (empties or draw.maybe(0.4)):
-            entries += [{"Key": key, "VersionId": each.id} for each in (own if empties else draw.some(own))]
+            named = (own if empties else draw.some(own))[:versions_max]
+            entries += [{"Key": key, "VersionId": each.id} for each in named]
         else:
             current = bucket.current(key)
             etag = any_etag(draw, current) if draw.uses("conditions", 0.5) else None
