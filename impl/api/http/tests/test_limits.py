@@ -216,7 +216,7 @@ def test_a_slow_reader_is_disconnected_to_admit_a_client_with_fewer_requests(htt
                 await until(lambda: waiting_for_clients(rig) > number)  # noqa: B023
             assert (await greedy[3].request("GET", BLOBS + "a")).status == 503, "it has most requests itself"
             assert (await client.request("GET", BLOBS + "a")).status == 404
-            await until(lambda: len(rig.frontend.connections) == 4)
+            await until(lambda: len(rig.frontend.connections) == 4 and waiting_for_clients(rig) >= 2)
             assert waiting_for_clients(rig) == rig.frontend.in_flight == 2, "one is enough"
 
     run(http_server, scenario, HttpLimits(requests_max=3))
