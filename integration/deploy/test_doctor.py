@@ -24,9 +24,10 @@ from integration.support.disks import fill
 from integration.support.moto_server import Moto
 from integration.support.packages import need
 from integration.support.registries import PASSWORD, USER, etcd_server, lock_etcd, redis_server
-from integration.support.tls import authority, of_an_authority, signed
+from integration.support.tls import of_an_authority
 from integration.upgrade.mixed import Mixed
 from tracegen.backends.spawning import free_ports
+from tracegen.core.certificates import authority, signed
 
 OF_THIS_MACHINE = ("disks", "fsync", "files")
 """The checks whose findings depend on the machine that runs the tests."""

@@ -1,7 +1,7 @@
 """Certificates, and a node that serves clients over TLS."""
 
 import ipaddress
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -17,21 +17,11 @@ from cryptography.x509.oid import NameOID
 from integration.support import presets
 from integration.support.cluster import Nodes, boto_client, running
 from integration.support.presets import KEYS, Preset
+from tracegen.core.certificates import authority, signed
 
 CLIENTS_MAX = 40
 LIMITS = {"write_stall_s": 3.0, "idle_s": 10.0, "connections_max": CLIENTS_MAX}
 OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
-AUTHORITY_USAGE = x509.KeyUsage(
-    digital_signature=True,
-    key_cert_sign=True,
-    crl_sign=True,
-    content_commitment=False,
-    key_encipherment=False,
-    data_encipherment=False,
-    key_agreement=False,
-    encipher_only=False,
-    decipher_only=False,
-)
 
 
 @dataclass
@@ -97,71 +87,6 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     with running(TlsNodes(directory, 1, options=OPTIONS[request.param], files=files, limits=LIMITS)) as started:
         started.client().create_bucket(Bucket="bucket")
         yield started
-
-
-@dataclass(frozen=True)
-class Authority:
-    """A certificate authority for tests, which `authority` creates and `signed` uses to issue certificates."""
-
-    name: x509.Name
-    key: ec.EllipticCurvePrivateKey
-    certificate_file: Path
-
-
-def signed(
-    directory: Path,
-    name: str,
-    issuer: Authority | None,
-    addresses: Sequence[str] = (),
-    lifetime: timedelta = timedelta(days=365),
-) -> dict[str, Path]:
-    """Write a certificate for the given IP addresses, signed by `issuer`, and its private key.
-
-    If `issuer` is None, the result is a self-signed CA certificate.
-
-    Returns:
-        The two paths, under the keys `certificate_file` and `key_file`.
-    """
-    key, subject, now = ec.generate_private_key(ec.SECP256R1()), _named(name), datetime.now(UTC)
-    signer = issuer.key if issuer else key
-    made = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer.name if issuer else subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + lifetime)
-        .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
-        # RFC 5280 requires the key identifiers, and an authority's key usage. Python enforces that since 3.13.
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
-    )
-    if issuer is None:
-        made = made.add_extension(AUTHORITY_USAGE, critical=True)
-    if addresses:
-        names = [x509.IPAddress(ipaddress.ip_address(each)) for each in addresses]
-        made = made.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    certificate = made.sign(signer, hashes.SHA256())
-    files = {"certificate_file": directory / f"{name}.pem", "key_file": directory / f"{name}.key"}
-    files["certificate_file"].write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
-    files["key_file"].touch(mode=0o600)
-    files["key_file"].write_bytes(
-        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    )
-    return files
-
-
-def _named(name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-
-
-def authority(directory: Path, name: str) -> Authority:
-    """Create a certificate authority, and write its self-signed certificate and its key into `directory`."""
-    files = signed(directory, name, None)
-    key = serialization.load_pem_private_key(files["key_file"].read_bytes(), None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey)
-    return Authority(_named(name), key, files["certificate_file"])
 
 
 def of_an_authority(directory: Path, name: str) -> dict[str, Path]:

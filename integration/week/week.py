@@ -13,7 +13,6 @@ from typing import Any
 import yaml
 from botocore.credentials import Credentials
 
-from integration.support import tls
 from integration.support.cluster import boto_client, wait_until
 from integration.support.manual import commands
 from integration.support.other_stores import minio
@@ -23,6 +22,7 @@ from integration.week.monitoring import SCRAPE_S, Prometheus
 from integration.week.network import PEER_PORT, PLAIN_PORT, TLS_PORT
 from integration.week.site import Machine, site
 from integration.week.terminal import Terminal
+from tracegen.core import certificates
 
 CLOUD_BUCKET = "acme"
 CLOUD_KEY = {"AWS_ACCESS_KEY_ID": "cloud", "AWS_SECRET_ACCESS_KEY": "the-clouds-secret"}
@@ -121,7 +121,7 @@ class Week:
         """The entries of `initial_cluster.nodes`."""
         self.clients: list[Client] = []
         ending.callback(self._stop_clients)
-        self.authorities: list[dict[str, tls.Authority]] = []
+        self.authorities: list[dict[str, certificates.Authority]] = []
         """The trusted certificate authorities, in pairs keyed by "tls" and "peer_tls". The last pair signs."""
         self.add_authorities()
         self.use_root_key(new_root_key())
@@ -186,7 +186,7 @@ class Week:
     def add_authorities(self) -> None:
         """Create the certificate authorities that sign from now on, and distribute them to clients and nodes."""
         names = {section: f"{section}-{secrets.token_hex(2)}" for section in ("tls", "peer_tls")}
-        self.authorities.append({section: tls.authority(self.home, name) for section, name in names.items()})
+        self.authorities.append({section: certificates.authority(self.home, name) for section, name in names.items()})
         self.distribute_authorities()
 
     def distribute_authorities(self) -> None:
@@ -200,7 +200,7 @@ class Week:
         """Replace a machine's certificates. They are also valid for the load balancer's address."""
         machine.write("peers.pem", self._bundle("peer_tls"))
         for section, authority in self.authorities[-1].items():
-            tls.signed(machine.home, section, authority, (machine.address, self.site.gateway), timedelta(days))
+            certificates.signed(machine.home, section, authority, (machine.address, self.site.gateway), timedelta(days))
 
     def _bundle(self, section: str) -> str:
         return "".join(each[section].certificate_file.read_text() for each in self.authorities)
