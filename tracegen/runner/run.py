@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from checker.identity import NOT_RECOVERED
 from checker.known import KnownFinding
 from checker.progress import Notify
+from checker.scope import counted
 from checker.session import Session
 from checker.verdict import Verdict
 from tracegen.clients.generators import chosen_generator
@@ -196,7 +197,7 @@ class _Execution:
                 cleanup.callback(logs.write)
                 cleanup.callback(asyncio.create_task(logs.run()).cancel)
             cleanup.push_async_callback(self._stop)
-            with self._stage("start", f"starting {len(self._cluster.nodes)} nodes"):
+            with self._stage("start", f"starting {counted(len(self._cluster.nodes), 'node')}"):
                 await self._cluster.start([each for workload in self._workloads for each in workload.existing()])
                 if isinstance(self._cluster, PluginCluster):
                     await self._ask_version()

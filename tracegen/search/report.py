@@ -169,7 +169,9 @@ class SearchReport(msgspec.Struct, kw_only=True):
             f"could not check {counted(each.runs, 'run')}, such as {Path(self.directory, each.kept[0])}: {each.text}"
             for each in self.errors.values()
         ]
-        details = "\n".join(f"{name}: {_counts(row) or 'not run'}" for name, row in self.details.items())
+        lines = [f"{name}: {_counts(row)}" for name, row in self.details.items() if _counts(row)]
+        not_run = ", ".join(name for name, row in self.details.items() if not _counts(row))
+        details = "\n".join([*lines, *([f"not run: {not_run}"] if not_run else [])])
         saved = f"; {counted(self.saved - len(self.saved_left), 'saved scenario')} among them" if self.saved else ""
         rows = {
             "search": f"{self.system}, first seed {self.first_seed}, {self.seconds:.0f} s, {self.cpu_s:.0f} s of CPU",
