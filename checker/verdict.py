@@ -16,6 +16,7 @@ from msgspec.structs import force_setattr, replace
 from checker.errors import CannotCheck
 from checker.identity import NOT_RECOVERED, PROBLEM, Identity, gist
 from checker.operations import Operation
+from checker.schedule_coverage import ScheduleCoverage
 from checker.scope import Detail, Scope
 
 SCHEMA: Final = 1
@@ -134,6 +135,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         schedule: A sentence for each injected fault.
         rows: The application's calls and the requests that matter, in order.
         omitted: The number of requests that `rows` leaves out.
+        bodies: A label and the text of each body that the requests in `rows` wrote or read.
+        outputs: The end of each client's output, with the tracebacks of its failed calls, by the client's name.
         reproduced: The number of runs of the schedule that broke the promise, out of `attempts`.
         replay: The shell command that runs the schedule again.
     """
@@ -145,6 +148,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     reproduced: int
     attempts: int
     replay: str
+    bodies: tuple[tuple[str, str], ...] = ()
+    outputs: dict[str, str] = {}
 
 
 class Anomaly(msgspec.Struct, frozen=True):
@@ -311,6 +316,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         run: The run's name.
         about: Facts about the run for reports, by label.
         scope: The release of TLC, and the parts of each spec that were and were not checked.
+        coverage: How far the search of `tracegen app` got. It is None for any other run.
         stages: The duration of each stage of the verification in seconds, by the stage's name.
         recorded_status: The status in the run's own verdict.json, if this verdict may not replace that one.
         required_actions: The actions of the specs that the run must have taken to be accepted.
@@ -325,6 +331,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     notes: list[str] = []
     replay: ReplayDetails = msgspec.field(default_factory=ReplayDetails)
     scope: Scope = msgspec.field(default_factory=Scope)
+    coverage: ScheduleCoverage | None = None
     stages: dict[str, float] = {}
     recorded_status: Status | None = None
     required_actions: tuple[str, ...] = ()

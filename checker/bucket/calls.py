@@ -73,6 +73,7 @@ def describe_request(request: Request) -> str:
         f"{request.source} to" if request.source else "",
         first,
         f"and {len(others)} more" if others else "",
+        "(by version id)" if request.versions else "",
         f"(If-Match: {request.if_match[:ETAG_CHARACTERS]})" if request.if_match else "",
         f"(If-None-Match: {request.if_none_match[:ETAG_CHARACTERS]})" if request.if_none_match else "",
     )

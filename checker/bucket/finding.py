@@ -4,14 +4,18 @@ The selection is a heuristic, and affects no verdict. checker/report/sequence.py
 """
 
 import math
-from collections.abc import Collection, Iterator, Mapping, Sequence
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from checker.bucket.calls import Call, calls_of, describe_reply, describe_request
 from checker.bucket.log import BucketLog, Event, Execute, GiveUp, Invoke, Return, Signal
+from checker.bucket.wire import BODY_BYTES_MAX
 from checker.operations import Operation, brief
+from checker.scope import counted
 from checker.verdict import Anomaly, DiagramRow, Finding
 
 REQUESTS_MAX: Final = 10
@@ -31,6 +35,8 @@ def explain(
     log: BucketLog,
     operations: Sequence[Operation],
     *,
+    start_us: int = 0,
+    outputs: Mapping[str, str] | None = None,
     promise: str,
     schedule: Sequence[str],
     reproduced: int,
@@ -39,27 +45,54 @@ def explain(
 ) -> Anomaly:
     """Return a copy of an anomaly with its `Finding`, which documents the keyword arguments.
 
-    The diagram ends with the last operation of the anomaly's witness.
+    The diagram ends with the last operation of the anomaly's witness. The explanation becomes the anomaly's `headline`.
 
     Args:
         log: The log of the schedule. TLC must have accepted it, because reports say so.
         operations: Every call of the application, including maintenance, with the log's clock and names of clients.
+        start_us: The time at which the diagram begins.
     """
-    calls = calls_of(log)
-    end_us = _end_us(anomaly, log)
-    operations = [each for each in operations if each.invoke_us <= end_us]
-    shown = _select([call for call in calls.values() if call.invoke.time_us <= end_us], operations)
+    calls, end_us, explanation = calls_of(log), _end_us(anomaly, log), headline(anomaly, operations)
+    operations = [each for each in operations if start_us <= each.invoke_us <= end_us]
+    shown = _select([call for call in calls.values() if start_us <= call.invoke.time_us <= end_us], operations)
     events = [event for event in log.events if isinstance(event, Signal) or event.call in shown]
     finding = Finding(
         promise=promise,
         schedule=tuple(schedule),
-        rows=tuple(_rows(events, calls, operations)),
+        rows=tuple(_rows(events, calls, shown, operations)),
+        bodies=tuple(_bodies([calls[number] for number in sorted(shown)])),
+        outputs=dict(outputs or {}),
         omitted=len(calls) - len(shown),
         reproduced=reproduced,
         attempts=attempts,
         replay=replay,
     )
-    return replace(anomaly, finding=finding)
+    return replace(anomaly, explanation=explanation, finding=finding)
+
+
+def headline(anomaly: Anomaly, operations: Sequence[Operation]) -> str:
+    """Return an anomaly's explanation in which words such as "the writer's add(3)" replace the operations' numbers."""
+    if anomaly.event:
+        return anomaly.explanation
+    names = {f"#{each.id}": f"{each.client}'s {_call_text(each)}" for each in operations}
+    text = re.sub(
+        r"#\d+", lambda found: f"the {names[found[0]]}" if found[0] in names else found[0], anomaly.explanation
+    )
+    text = re.sub(r"(^|(?<=\. ))the ", "The ", re.sub(r"^(?=\d)", "The value ", text))
+    return f"{text.removesuffix('.')}, which was written only once." if anomaly.name == "duplicate" else text
+
+
+def _bodies(calls: Sequence[Call]) -> Iterator[tuple[str, str]]:
+    """Yield a label and the text of each body that these calls wrote or read. Equal bodies appear once."""
+    seen = set()
+    for call in calls:
+        request = call.request
+        digest, text = (request.digest, request.body) if request.digest else (call.reply.digest, call.reply.body)
+        text = "\n".join(request.keys) or text
+        if (digest or text) and (request.key, digest, text) not in seen:
+            seen.add((request.key, digest, text))
+            absent = f"(empty, binary or longer than {BODY_BYTES_MAX:,} bytes; its MD5 is {digest})"
+            yield f"{call.invoke.client}: {describe_request(request)}", text or absent
 
 
 def _end_us(anomaly: Anomaly, log: BucketLog) -> float:
@@ -68,9 +101,14 @@ def _end_us(anomaly: Anomaly, log: BucketLog) -> float:
     return max([witness_us, *(event.time_us for event in log.events if event.fault)])
 
 
-def _select(calls: Sequence[Call], operations: Sequence[Operation]) -> Collection[int]:
-    """Return the numbers of the calls with a fault, and of the most relevant others."""
+def _select(calls: Sequence[Call], operations: Sequence[Operation]) -> Mapping[int, int]:
+    """Return the calls with a fault and the most relevant others, by number.
+
+    The value is the number of calls for which a call stands: the attempts that meet a lasting fault are shown once.
+    """
     faulted = [call for call in calls if call.has_fault]
+    firsts: dict[object, int] = {}
+    attempts = Counter(firsts.setdefault(_attempt(call), call.invoke.call) for call in faulted)
     keys = {key for call in faulted for key in call.request.keys or (call.request.key,)}
     victims = {call.invoke.client for call in faulted}
     writes = [call for call in calls if call.request.written_keys]
@@ -89,7 +127,14 @@ def _select(calls: Sequence[Call], operations: Sequence[Operation]) -> Collectio
         if not call.has_fault:
             likeness = call.invoke.client, describe_request(call.request), call.reply.status, call.reply.etag
             distinct.setdefault(likeness, call.invoke.call)
-    return {*(call.invoke.call for call in faulted), *list(distinct.values())[:REQUESTS_MAX]}
+    return attempts + Counter(list(distinct.values())[:REQUESTS_MAX])
+
+
+def _attempt(call: Call) -> object:
+    """Return a value that is equal for the attempts of one request that the same fault kept from the store."""
+    if call.execute or not isinstance(call.end, GiveUp):
+        return call.invoke.call
+    return call.invoke.client, describe_request(call.request), call.end.fault
 
 
 def _during(operation: Operation, calls: Sequence[Call]) -> list[Call]:
@@ -98,10 +143,16 @@ def _during(operation: Operation, calls: Sequence[Call]) -> list[Call]:
     return [call for call in own if operation.invoke_us <= call.invoke.time_us <= end_us]
 
 
-def _rows(events: Sequence[Event], calls: Mapping[int, Call], operations: Sequence[Operation]) -> Iterator[DiagramRow]:
+def _rows(
+    events: Sequence[Event], calls: Mapping[int, Call], attempts: Mapping[int, int], operations: Sequence[Operation]
+) -> Iterator[DiagramRow]:
     """Yield the rows in the order of time. An undisturbed request or operation takes only one row."""
     timed: list[tuple[int, DiagramRow | Operation]] = [(each.invoke_us, each) for each in operations]
-    timed += [(event.time_us, row) for event in events if (row := _event_row(event, calls))]
+    for event in events:
+        if row := _event_row(event, calls):
+            more = attempts[event.call] - 1 if isinstance(event, GiveUp) else 0
+            text = f"{row.text}; the same happens to {counted(more, 'further attempt')}" if more else row.text
+            timed.append((event.time_us, replace(row, text=text)))
     timed += [(each.return_us, each) for each in operations if each.return_us is not None]
     items = [item for _, item in sorted(timed, key=lambda pair: pair[0])]
     for position, item in enumerate(items):
@@ -137,9 +188,13 @@ def _disturbed_row(event: Invoke | Execute | Return | GiveUp, call: Call) -> Dia
     return DiagramRow(client, "response", describe_reply(request, event.reply) + effect, event.fault)
 
 
-def _describe_operation(operation: Operation, has_ended: bool) -> str:
+def _call_text(operation: Operation) -> str:
     argument = "" if operation.argument is None else brief(operation.argument, RESULT_CHARACTERS_MAX)
-    call = f"{operation.client}: #{operation.id} {operation.function}({argument})"
+    return f"{operation.function}({argument})"
+
+
+def _describe_operation(operation: Operation, has_ended: bool) -> str:
+    call = f"{operation.client}: {_call_text(operation)}"
     if not has_ended:
         return f"{call} begins"
     if operation.outcome == "ok":

@@ -7,11 +7,13 @@ A call is one HTTP request, so each retry of an SDK is a new call. The events of
     not applied                      Invoke, GiveUp
     applied late                     Invoke, GiveUp, ..., Execute
     409                              Invoke, Return
+    denied                           Invoke, GiveUp
 
 The file bucket.ndjson has one record a line. Each log in it begins with a `Start`.
 """
 
 from collections.abc import Iterable
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final, Literal
 
@@ -24,6 +26,8 @@ OBJECT_WRITES: Final = frozenset(
     {"PutObject", "CopyObject", "CompleteMultipartUpload", "DeleteObject", "DeleteObjects"}
 )
 """The operations that change which objects a bucket holds."""
+LIFECYCLE: Final = "lifecycle"
+"""The name of the client in whose name the bucket itself aborts an upload, as a lifecycle rule does."""
 
 
 class _Record(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -37,6 +41,8 @@ class Request(_Record, frozen=True):
         operation: The name in the S3 API Reference, except that ListObjectsV2 is also "ListObjects".
         key: The object's key, or the prefix of a list.
         keys: The keys of a DeleteObjects.
+        versions: The version id that the request names for `key`, or for each of `keys`. An entry without one has "".
+            The tuple is empty if the request names no version.
         source: The key that a copy reads.
         range: The value of the Range header.
         parts: The number and ETag of each part of a CompleteMultipartUpload.
@@ -51,6 +57,7 @@ class Request(_Record, frozen=True):
     operation: str
     key: str = ""
     keys: tuple[str, ...] = ()
+    versions: tuple[str, ...] = ()
     if_match: str = ""
     if_none_match: str = ""
     source: str = ""
@@ -74,6 +81,16 @@ class Request(_Record, frozen=True):
         return bool(self.if_match or self.if_none_match)
 
     @property
+    def is_read(self) -> bool:
+        """Whether the request's operation changes nothing, not even an upload or a tag."""
+        return self.operation.startswith(("Get", "Head", "List"))
+
+    @property
+    def targets(self) -> tuple[tuple[str, str], ...]:
+        """Each key that the request names, with its version id or "", without duplicates."""
+        return tuple(dict.fromkeys(zip_longest(self.keys or (self.key,), self.versions, fillvalue="")))
+
+    @property
     def written_keys(self) -> tuple[str, ...]:
         """The keys whose objects the request would create, replace or delete."""
         if self.operation not in OBJECT_WRITES:
@@ -91,6 +108,7 @@ class Reply(_Record, frozen=True):
         prefixes: The common prefixes of a list with a delimiter.
         token: The continuation token or marker for the next page.
         failed: The keys that a DeleteObjects has not deleted.
+        versions: The key and id of each version or delete marker that a write has created or deleted.
         digest: The MD5 of the body, if a GetObject returned a whole object.
         body: The body of a GetObject, if it is a short text.
     """
@@ -104,6 +122,7 @@ class Reply(_Record, frozen=True):
     is_truncated: bool = False
     token: str = ""
     failed: tuple[str, ...] = ()
+    versions: tuple[tuple[str, str], ...] = ()
     digest: str = ""
     body: str = ""
 
@@ -143,7 +162,7 @@ class Return(_Event, frozen=True, tag="return"):
 
 
 class GiveUp(_Event, frozen=True, tag="give-up"):
-    """The end of a call whose outcome the client does not learn. With the cause "error", `reply` has the error."""
+    """The end of a call without the store's reply. With the cause "error", `reply` has what the client got instead."""
 
     call: int
     cause: Literal["error", "reset", "timeout", "truncated", "killed"]
@@ -161,16 +180,18 @@ Event = Invoke | Execute | Return | GiveUp | Signal
 
 
 class BucketLog(msgspec.Struct):
-    """Everything that happened at an unversioned bucket during one schedule.
+    """Everything that happened at a bucket during one schedule.
 
     Attributes:
         name: The text form of the schedule.
         objects: The ETag of each object that existed at the start, by key.
+        is_versioned: Whether the bucket has versioning. No request in a log can change that.
     """
 
     name: str
     objects: dict[str, str] = {}
     events: list[Event] = []
+    is_versioned: bool = False
 
 
 class Start(_Record, frozen=True, tag_field="event", tag="start"):
@@ -178,11 +199,12 @@ class Start(_Record, frozen=True, tag_field="event", tag="start"):
 
     name: str
     objects: dict[str, str]
+    is_versioned: bool = False
 
 
 def write_logs(logs: Iterable[BucketLog], file: Path) -> None:
     """Write logs to a file, and replace its content."""
-    records = (record for log in logs for record in (Start(log.name, log.objects), *log.events))
+    records = (record for log in logs for record in (Start(log.name, log.objects, log.is_versioned), *log.events))
     file.write_bytes(msgspec.json.Encoder().encode_lines(records))
 
 
@@ -195,7 +217,7 @@ def read_logs(file: Path) -> list[BucketLog]:
         raise CannotCheck(f"{file}: {error}") from error
     for record in records:
         if isinstance(record, Start):
-            logs.append(BucketLog(record.name, record.objects))
+            logs.append(BucketLog(record.name, record.objects, is_versioned=record.is_versioned))
         elif logs:
             logs[-1].events.append(record)
         else:

@@ -57,14 +57,11 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     listed: list[str]
 
 
-def check_protocol(
-    logs: Sequence[BucketLog], manifest: Path, directory: Path, set_up: BucketLog | None = None
-) -> tuple[list[Check], Scope]:
+def check_protocol(logs: Sequence[BucketLog], manifest: Path, directory: Path) -> tuple[list[Check], Scope]:
     """Replay logs against the spec of a manifest, and return a check for each log, in order, and their scope.
 
     Args:
         directory: The folder for the mapped log, to which refusals refer. It is created if necessary.
-        set_up: The log that led from an empty bucket to the start of each schedule. It is replayed before each log.
 
     Raises:
         CannotCheck: The manifest is invalid, or does not map one of the requests.
@@ -74,8 +71,8 @@ def check_protocol(
         raise CannotCheck(f'{manifest}: to map the log of a bucket, add split_by = "schedule" and a [log] section')
     directory.mkdir(parents=True, exist_ok=True)
     file = directory / REQUESTS_FILE
-    parts = ((number, part) for number, log in enumerate(logs) for part in (set_up, log) if part)
-    file.write_bytes(msgspec.json.Encoder().encode_lines(record for each in parts for record in _records(*each)))
+    records = (record for number, log in enumerate(logs) for record in _records(number, log))
+    file.write_bytes(msgspec.json.Encoder().encode_lines(records))
     traces = load_logs(file, mapping)
     events = Counter(traces.record(index)["schedule"] for index in range(len(traces)))
     verdict = verify(file, Options(manifest=manifest, jvms=1, timeout_s=TLC_TIMEOUT_S))

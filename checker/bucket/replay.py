@@ -20,6 +20,7 @@ from checker.errors import CannotCheck
 from checker.history.s3.replay import HEAP_MB, SPEC
 from checker.scope import counted
 from checker.tla import tlc
+from checker.tla.literals import literal
 from checker.verdict import Check, Status
 
 S3: Final = "s3"
@@ -106,7 +107,7 @@ def _module(logs: Sequence[Translation], prints_each_step: bool) -> str:
     records = []
     for log in logs:
         positions = ",".join(str(steps.setdefault(step.text, len(steps) + 1)) for step in log.steps)
-        records.append(f"[objects |-> {log.objects}, steps |-> <<{positions}>>]")
+        records.append(f"[state |-> {literal(log.state)}, objects |-> {log.objects}, steps |-> <<{positions}>>]")
     lines = ",\n ".join
     return (
         f"---- MODULE S3Logs ----\nEXTENDS Integers, S3Requests\nSteps == <<{lines(steps)}>>\n"

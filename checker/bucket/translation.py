@@ -1,6 +1,6 @@
 """Translates a bucket's log into the steps of spec/s3/S3LogTrace.tla. Only TLC decides whether they are allowed.
 
-Keys and upload ids become numbers, and an ETag becomes a body. A DeleteObjects becomes one call for each key. A range
+Keys and ids become numbers, and an ETag becomes a body. A DeleteObjects becomes one call for each entry. A range
 read becomes a HEAD, so its bytes are not checked. The store is trusted with a request that the spec leaves out. If such
 a request has written something, it becomes an unconditional write, so that later reads can still be checked.
 """
@@ -12,13 +12,16 @@ from itertools import count, islice
 from typing import Final, NamedTuple
 
 from checker.bucket.calls import Call, calls_of
-from checker.bucket.log import BucketLog, Execute, GiveUp, Invoke, Reply, Request, Return, Signal
+from checker.bucket.log import LIFECYCLE, BucketLog, Execute, GiveUp, Invoke, Reply, Request, Return, Signal
 from checker.tla.literals import literal
 
 _NO_BODY: Final = (0,)
 _WRONG_BODY: Final = (-1,)
 _READS: Final = ("GetObject", "HeadObject")
 _ERROR_ACTIONS: Final = {200: "ErrorIn200", 500: "ServerError", 503: "SlowDown"}
+_DENIALS: Final = ("AccessDenied", "ExpiredToken")
+_Target = tuple[str, str]
+"""An element of `Request.targets`."""
 _CallEvent = Invoke | Execute | Return | GiveUp
 
 
@@ -33,12 +36,14 @@ class Translation:
     """A bucket's log in the terms of the spec. The constructor raises CannotCheck if the log is malformed.
 
     Attributes:
+        state: The state of the store, "versioned" or "unversioned".
         objects: The initial body of each key, as a TLA+ sequence.
         unspecified: The number of requests with which the store was trusted, by kind.
     """
 
     def __init__(self, log: BucketLog) -> None:
         self.calls = calls_of(log)
+        self.state = "versioned" if log.is_versioned else "unversioned"
         self._keys = {key: number for number, key in enumerate(sorted(set(self._names(log))), 1)}
         self._numbers: dict[tuple[str, str], int] = {}
         self._digests = dict.fromkeys(log.objects.values(), "")  # by ETag; "" until the bytes have been seen
@@ -46,7 +51,7 @@ class Translation:
         self._completions: dict[str, int] = {}  # the call that completed each upload
         self._positions: dict[tuple[str, str, str], str] = {}  # the last listed key, by client, prefix and token
         self._after: dict[int, str] = {}
-        self._slots: dict[int, dict[str, int]] = {}  # the spec's calls for each call in flight, by key
+        self._slots: dict[int, dict[_Target, int]] = {}  # the spec's calls for each call in flight
         self._learn_etags(log)
         self._gaps = {number: gap for number, call in self.calls.items() if (gap := self._gap(call))}
         self.unspecified = Counter(self._gaps.values())
@@ -78,6 +83,8 @@ class Translation:
             return name
         if request.unspecified:
             return f"{name} with {request.unspecified}"
+        if request.versions and self.state == "unversioned":
+            return f"{name} of a version in a bucket without versioning"
         if request.if_none_match and (request.if_match or (request.if_none_match == "*") == (name in _READS)):
             return f"{name} with an unusual If-None-Match"
         if request.range and call.reply.status == 416:
@@ -106,8 +113,8 @@ class Translation:
                 listed = (*dict(event.reply.entries), *event.reply.prefixes, self._after[event.call])
                 self._positions[call.invoke.client, call.request.key, event.reply.token] = max(listed)
             is_over = event is last[event.call] and call.end is not None
-            for key, slot in self._slots[event.call].items():
-                actions = list(self._actions(call, event, key, is_over))
+            for target, slot in self._slots[event.call].items():
+                actions = list(self._actions(call, event, target, is_over))
                 if is_over and "Return" not in dict(actions):
                     actions.append(("Forget", ""))
                 yield from (S3LogStep(f'<<"{name}",{slot}{value and ","}{value}>>', event) for name, value in actions)
@@ -117,22 +124,22 @@ class Translation:
     def _begin(self, call: Call) -> None:
         """Give a call the lowest free numbers, so that logs have many steps in common, and resolve its token."""
         request = call.request
-        keys = dict.fromkeys(request.keys or (request.key,))
         used = {slot for slots in self._slots.values() for slot in slots.values()}
-        free = islice((slot for slot in count(1) if slot not in used), len(keys))
-        self._slots[call.invoke.call] = dict(zip(keys, free, strict=True))
+        free = islice((slot for slot in count(1) if slot not in used), len(request.targets))
+        self._slots[call.invoke.call] = dict(zip(request.targets, free, strict=True))
         token = call.invoke.client, request.key, request.token or request.after
         self._after[call.invoke.call] = self._positions.get(token, request.after)
 
-    def _actions(self, call: Call, event: _CallEvent, key: str, is_over: bool) -> Iterator[tuple[str, str]]:
-        """Yield the name and the argument of each action that an event means for one key."""
-        is_list = call.request.operation == "ListObjects"
+    def _actions(self, call: Call, event: _CallEvent, target: _Target, is_over: bool) -> Iterator[tuple[str, str]]:
+        """Yield the name and the argument of each action that an event means for one of the request's targets."""
+        is_list, (key, version) = call.request.operation == "ListObjects", target
         match event:
             case Invoke():
-                yield (
-                    "Invoke",
-                    ("[gets409 |-> TRUE] @@ " if call.reply.status == 409 else "") + self._request(call, key),
-                )
+                text = self._request(call, key)
+                text = f"OfVersion({self._version(key, version)},{text})" if version else text
+                yield "Invoke", ("[gets409 |-> TRUE] @@ " if call.reply.status == 409 else "") + text
+            case GiveUp(cause="error", reply=Reply(code=code)) if code in _DENIALS:
+                yield from (("Deny", ""), ("Discard", ""))
             case GiveUp(cause="error", reply=error):
                 yield _ERROR_ACTIONS.get(error.status if error else 0, "Forbidden"), ""
             case GiveUp():
@@ -140,13 +147,15 @@ class Translation:
             case _ if key in call.reply.failed or (event.reply.status in _ERROR_ACTIONS and not event.reply.is_ok):
                 if isinstance(event, Return):
                     yield "PartialDelete" if call.reply.failed else _ERROR_ACTIONS[event.reply.status], ""
+            case Execute() if call.invoke.client == LIFECYCLE:
+                yield "ExpireUpload", self._reply(call, event.reply, target)
             case Execute():
                 action = "Trust" if self._is_trusted(call) else "LandLate" if is_over else "Execute"
-                yield action, self._reply(call, call.reply if is_list and call.reply.is_ok else event.reply)
+                yield action, self._reply(call, call.reply if is_list and call.reply.is_ok else event.reply, target)
             case Return():
                 if is_list and not call.execute and event.reply.is_ok:
-                    yield "ShortPage", self._reply(call, event.reply)
-                yield "Return", self._reply(call, event.reply)
+                    yield "ShortPage", self._reply(call, event.reply, target)
+                yield "Return", self._reply(call, event.reply, target)
 
     def _request(self, call: Call, key: str) -> str:
         request = call.request
@@ -188,7 +197,7 @@ class Translation:
         common = [[number, self._keys[name]] for key, number in keys.items() if (name := _common_prefix(request, key))]
         return f"{literal({'common': {'#map': common}})} @@ {text}" if common else text
 
-    def _reply(self, call: Call, reply: Reply) -> str:
+    def _reply(self, call: Call, reply: Reply, target: _Target) -> str:
         if not reply.is_ok or self._is_trusted(call):
             return f"Code({reply.status})"
         body = literal(self._body(reply.etag))
@@ -199,9 +208,9 @@ class Translation:
             case "GetObject" | "HeadObject":
                 return f"Tagged({body})"
             case "PutObject" | "CopyObject" | "CompleteMultipartUpload":
-                return f"Wrote({body},0)"
+                return f"Wrote({body},{self._new_version(call, target[0])})"
             case "DeleteObject" | "DeleteObjects":
-                return "Deleted(0)"
+                return "Code(204)" if target[1] else f"Deleted({self._new_version(call, target[0])})"
             case "UploadPart" | "UploadPartCopy":
                 return f"Tagged(<<{self._number('part', reply.etag)}>>)"
             case "CreateMultipartUpload":
@@ -212,6 +221,17 @@ class Translation:
                 entries = [{"key": self._keys.get(key, 0), "etag": etag} for key, etag in listed]
                 return literal({"status": reply.status, "entries": entries, "truncated": reply.is_truncated})
         return f"Code({reply.status})"
+
+    def _new_version(self, call: Call, key: str) -> int:
+        """Return the id of the version that a write has created. A quiet DeleteObjects does not reveal its ids."""
+        if self.state == "unversioned":
+            return 0
+        named = dict(call.execute.reply.versions if call.execute else ())
+        return self._version(key, named.get(key, f"of call {call.invoke.call}"))
+
+    def _version(self, key: str, version: str) -> int:
+        """Return the number of a version. A store's ids need only be unique within a key, but the spec's are unique."""
+        return self._number(f"version of {key}", version)
 
     def _number(self, kind: str, name: str) -> int:
         return self._numbers.setdefault((kind, name), len(self._numbers) + 1)

@@ -65,13 +65,14 @@ def parse_request(method: str, key: str, query: Mapping[str, str], headers: Mapp
         return Request(_OTHER_NAMES.get(name, name), key, unspecified="operation")
     source, _, source_version = headers.get("x-amz-copy-source", "").partition("?")
     features: list[str] = [name for name in _UNSPECIFIED_HEADERS if name in headers]
-    if source_version or query.get("versionId", "null") != "null":
-        features.append("versionId")
+    if source_version:
+        features.append("a version of its source")
     if "partNumber" in query and not subresource:
         features.append("partNumber")
     request = Request(
         _COPIES.get(operation, operation) if source else operation,
         key or query.get("prefix", ""),
+        versions=_named(query.get("versionId", "")),
         if_match=_etag(headers.get("if-match")),
         if_none_match=_etag(headers.get("if-none-match")),
         source=unquote(source).lstrip("/").partition("/")[2],
@@ -93,7 +94,8 @@ def parse_request(method: str, key: str, query: Mapping[str, str], headers: Mapp
 
 def parse_reply(request: Request, status: int, headers: Mapping[str, str], body: bytes) -> Reply:
     """Return the record of the HTTP response to a request."""
-    etag = _etag(_lowered(headers).get("etag"))
+    headers = _lowered(headers)
+    etag = _etag(headers.get("etag"))
     if request.operation == "GetObject" and status < 300:
         return Reply(status, etag=etag, digest=_digest(body) if status == 200 else "", body=_short_text(body))
     root = _xml(body)
@@ -110,7 +112,16 @@ def parse_reply(request: Request, status: int, headers: Mapping[str, str], body:
             token=_text(root, "NextContinuationToken") or decode(_text(root, "NextMarker")),
         )
     failed = tuple(_text(error, "Key") for error in root.iterfind("{*}Error"))
-    return Reply(status, etag=_etag(_text(root, "ETag")) or etag, upload=_text(root, "UploadId"), failed=failed)
+    markers = (each for each in root.iterfind("{*}Deleted") if not _text(each, "VersionId"))
+    versions = [(_text(each, "Key"), _text(each, "DeleteMarkerVersionId")) for each in markers]
+    versions += [(request.key, headers.get("x-amz-version-id", ""))] if request.written_keys else []
+    return Reply(
+        status,
+        etag=_etag(_text(root, "ETag")) or etag,
+        upload=_text(root, "UploadId"),
+        failed=failed,
+        versions=tuple((key, version) for key, version in versions if _named(version)),
+    )
 
 
 def _with_body(request: Request, body: bytes) -> Request:
@@ -122,10 +133,17 @@ def _with_body(request: Request, body: bytes) -> Request:
             return replace(request, parts=tuple((int(_text(p, "PartNumber")), _etag(_text(p, "ETag"))) for p in parts))
         case "DeleteObjects":
             objects = _xml(body).findall("{*}Object")
-            if any(_text(each, "ETag") or _text(each, "VersionId") not in ("", "null") for each in objects):
-                request = replace(request, unspecified="ETag or VersionId")
-            return replace(request, keys=tuple(_text(each, "Key") for each in objects))
+            if any(_text(each, "ETag") for each in objects):
+                request = replace(request, unspecified="ETag")
+            versions = _named(*(_text(each, "VersionId") for each in objects))
+            return replace(request, keys=tuple(_text(each, "Key") for each in objects), versions=versions)
     return request
+
+
+def _named(*versions: str) -> tuple[str, ...]:
+    """Return version ids as `Request.versions` has them. Without versioning, "null" means the only version."""
+    ids = tuple("" if each == "null" else each for each in versions)
+    return ids if any(ids) else ()
 
 
 def _lowered(headers: Mapping[str, str]) -> dict[str, str]:

@@ -45,27 +45,24 @@ def templates() -> "Environment":
 def as_html(verdict: Verdict, evidence: Evidence) -> str:
     """Return the report of a run as one self-contained HTML page."""
     in_words, started_ms = partial(_in_words, verdict.model), evidence.run.started_ms
+    started = datetime.fromtimestamp(started_ms / 1000, UTC).strftime("%-d %B %Y, %H:%M UTC") if started_ms else ""
+    shared = {"verdict": verdict, "started": started, "summary": summary, "number": "{:,}".format, "PROMISES": PROMISES}
+    if verdict.coverage:
+        return templates().get_template("application.html.j2").render(shared, sequence=sequence)
     timeline = Timeline(evidence, in_words)
     return (
         templates()
         .get_template("report.html.j2")
         .render(
-            verdict=verdict,
+            shared,
             evidence=evidence,
-            started=datetime.fromtimestamp(started_ms / 1000, UTC).strftime("%-d %B %Y, %H:%M UTC")
-            if started_ms
-            else "",
             figures=list(_figures(verdict, evidence.history)),
             timeline=timeline,
             overview=timeline.draw_run([each for check in verdict.checks for each in check.anomalies[:SHOWN_MAX]]),
-            summary=summary,
-            sequence=sequence,
             describe=in_words,
             draw_refusal=draw_refusal,
             interval=interval,
-            number="{:,}".format,
             ALL=ALL,
-            PROMISES=PROMISES,
             SHOWN_MAX=SHOWN_MAX,
         )
     )

@@ -12,7 +12,7 @@ from checker.terminal import one_line
 from checker.verdict import DiagramRow, Finding
 
 WIDTH: Final = 1120
-LANE_WIDTH: Final = 76
+LANE_WIDTH_MIN: Final = 76
 LINE_HEIGHT: Final = 17
 ROW_PADDING: Final = 8
 CHARACTER_WIDTH: Final = 8
@@ -56,8 +56,9 @@ def as_text(finding: Finding) -> str:
 def draw(finding: Finding) -> Picture:
     """Return the diagram as a picture."""
     lanes = _lanes(finding)
-    xs = [LANE_WIDTH * (number + 0.5) for number in range(len(lanes))]
-    left = LANE_WIDTH * len(lanes)
+    widths = [max(LANE_WIDTH_MIN, CHARACTER_WIDTH * (len(lane) + 2)) for lane in lanes]
+    xs = [sum(widths[:number]) + width / 2 for number, width in enumerate(widths)]
+    left = sum(widths)
     picture = Picture(max(WIDTH, 2 * left), 32, "A sequence diagram of the clients and the bucket")
     for row in finding.rows:
         lines = wrap(_words(row), int(picture.width - left) // CHARACTER_WIDTH)

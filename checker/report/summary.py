@@ -68,6 +68,8 @@ def as_text(
         is_verbose: Whether to begin with the details: timings, coverage, the version of TLC and lists of fields.
         columns: The width at which the summary is wrapped, or None for whole lines.
     """
+    if verdict.coverage:  # the run's nodes are only the store, and its history mixes unrelated trials
+        history = run = None
     rows = {
         **_run_rows(verdict, run or RunFile()),
         **(_history_rows(history) if history else {}),
@@ -120,8 +122,12 @@ def as_junit(verdict: Verdict) -> bytes:
     A refused check is a failure, and an unchecked one is an error. Either is marked as skipped instead if the check is
     not required. A provisional verdict has one more test case, which is skipped with the warning.
     """
-    name = printable(verdict.run or "checker")
+    name = printable(verdict.about.get("application", "") if verdict.coverage else verdict.run) or "checker"
     suite = ElementTree.Element("testsuite", name=name, time=str(verdict.stages.get("total", 0.0)))
+    if coverage := verdict.coverage:
+        properties = ElementTree.SubElement(suite, "properties")
+        for key, value in {"coverage": coverage.summary(), "seed": coverage.seed, **coverage.counts()}.items():
+            ElementTree.SubElement(properties, "property", name=key, value=str(value))
     for check in verdict.checks:
         case = ElementTree.SubElement(suite, "testcase", classname=name, name=printable(check.name))
         if check.status == "accepted" and check.known:
@@ -133,7 +139,8 @@ def as_junit(verdict: Verdict) -> bytes:
     if verdict.scope.provisional:
         case = ElementTree.SubElement(suite, "testcase", classname=name, name="current TLC")
         ElementTree.SubElement(case, "skipped", message=verdict.scope.provisional)
-    ElementTree.SubElement(suite, "system-out").text = printable("\n".join(verdict.scope.lines()))
+    lines = [*([coverage.summary()] if coverage else []), *verdict.scope.lines()]
+    ElementTree.SubElement(suite, "system-out").text = printable("\n".join(lines))
     for attribute, tag in {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}.items():
         suite.set(attribute, str(len(list(suite.iter(tag)))))
     return bytes(ElementTree.tostring(suite, encoding="utf-8", xml_declaration=True))
@@ -162,6 +169,10 @@ def known_clause(known: Sequence[KnownAnomalies], events: int) -> str:
 def conclusion(verdict: Verdict) -> str:
     """Return the reason for a verdict's status in a few words, such as "3 anomalies in the nodes' traces"."""
     known = known_clause(verdict.known, verdict.events)
+    if verdict.coverage:
+        found = counted(len(verdict.anomalies), "new finding" if known else "finding") if verdict.anomalies else ""
+        outcome = found or ("" if known else "no finding" if verdict.status == "accepted" else "no confirmed finding")
+        return "; ".join(filter(None, (outcome, known, verdict.coverage.summary())))
     if verdict.status == "accepted" and known:
         return known
     if verdict.status == "accepted" and verdict.recorded_status not in (None, "accepted"):
@@ -169,8 +180,8 @@ def conclusion(verdict: Verdict) -> str:
     if verdict.status == "accepted":
         return "every check passed" if verdict.required == verdict.checks else "every required check passed"
     subjects = _SUBJECTS | ({TRACE: "the logs"} if verdict.check(TRACE).is_of_logs else {})
-    found = [f"{_found(verdict.check(name))} in {subjects.get(name, name)}" for name in verdict.refused_by]
-    return "; ".join(filter(None, (", ".join(found) or "there is no verdict on this run", known)))
+    parts = [f"{_found(verdict.check(name))} in {subjects.get(name, name)}" for name in verdict.refused_by]
+    return "; ".join(filter(None, (", ".join(parts) or "there is no verdict on this run", known)))
 
 
 def checked(verdict: Verdict) -> Iterator[str]:

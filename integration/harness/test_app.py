@@ -16,6 +16,7 @@ from integration.support.moto_server import Moto, running
 from tracegen.cli.app import check_application
 from tracegen.cli.ci_job import run_job
 from tracegen.cli.main import app
+from tracegen.systems.application.faults import FAULTS
 
 APPS: Final = Path(__file__).parents[2] / "examples/apps"
 TOY: Final = APPS / "toy"
@@ -31,12 +32,12 @@ def moto() -> Iterator[Moto]:
 
 
 def search(description: Path, runs: Path, **arguments: Any) -> Verdict:
-    return asyncio.run(check_application(description, minutes=UNLIMITED_MINUTES, runs=runs, **arguments))
+    return asyncio.run(check_application(description, runs=runs, **{"minutes": UNLIMITED_MINUTES, **arguments}))
 
 
 @pytest.mark.gate
 def test_a_finding_is_shrunk_and_its_command_replays_it_at_another_store(tmp_path: Path, moto: Moto) -> None:
-    [anomaly] = search(TOY, tmp_path, options={"bug": "no-condition"}, faults=["503"], pairs=False, jobs=1).anomalies
+    [anomaly] = search(TOY, tmp_path, options={"bug": "no-condition"}, faults=["applied-500"], jobs=1).anomalies
     assert anomaly.finding is not None
     words = shlex.split(anomaly.finding.replay)
     assert words[-1] == "write; hold at writer:PutObject:head:1 with write"
@@ -83,7 +84,7 @@ def test_a_ci_job_fails_on_a_bug_that_only_the_own_spec_notices(tmp_path: Path) 
 @pytest.mark.deep
 def test_a_ci_job_has_no_verdict_if_an_outdated_tlc_checks_a_users_spec(tmp_path: Path) -> None:
     mine = shutil.copytree(APPS / "commit-log", tmp_path / "mine")
-    assert run_job(f"tracegen app {mine} --schedules 2 --faults hold", tmp_path / "reports") == 2
+    assert run_job(f"tracegen app {mine} --minutes 0 --faults hold", tmp_path / "reports") == 2
     [verdict] = map(read_verdict, tmp_path.glob("reports/*/verdict.json"))
     assert verdict.status == "accepted" and verdict.scope.provisional
 
@@ -92,7 +93,8 @@ def test_a_ci_job_has_no_verdict_if_an_outdated_tlc_checks_a_users_spec(tmp_path
 def test_the_correct_toy_is_accepted_under_every_single_fault(tmp_path: Path) -> None:
     verdict = search(TOY, tmp_path, pairs=False)
     assert verdict.status == "accepted", verdict
-    assert not [limit for limit in verdict.limits if "not tried" in limit or "sent no request" in limit]
+    assert verdict.coverage and verdict.coverage.singles.tried == verdict.coverage.singles.planned
+    assert set(FAULTS) - set(verdict.coverage.faults) == {"aborted-upload"}
 
 
 @pytest.mark.deep
@@ -139,12 +141,14 @@ def test_a_race_in_which_two_clients_take_turns_is_found(tmp_path: Path) -> None
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("name", ["deltalake", "lance", "icechunk"])
+@pytest.mark.parametrize("name", ["deltalake", "lance", "icechunk", "zarr2"])
 def test_the_known_bug_of_a_real_application_is_found(tmp_path: Path, name: str) -> None:
-    assert search(APPS / name, tmp_path, schedules=30).refused_by == ("history",)
+    assert search(APPS / name, tmp_path, minutes=0).refused_by == ("history",)
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize("name", ["slatedb", "tensorstore", "arcticdb", "commit-log"])
-def test_the_first_schedules_of_the_other_examples_are_accepted(tmp_path: Path, name: str) -> None:
-    assert search(APPS / name, tmp_path, schedules=4).status == "accepted"
+def test_the_first_schedules_of_the_other_examples_break_no_promise(tmp_path: Path, name: str) -> None:
+    verdict = search(APPS / name, tmp_path, schedules=4)
+    assert [check.name for check in verdict.checks if check.status != "accepted"] == ["run"]
+    assert ["the limit of --schedules" in reason for reason in verdict.reasons] == [True]

@@ -4,6 +4,8 @@
 (* step of S3, so this module lets clients see nothing that S3 forbids.    *)
 (* The 409 is the action Conflict of S3 itself (PutObject, "IfMatch" and   *)
 (* "IfNoneMatch": "If a conflicting operation occurs during the upload").  *)
+(* A lasting fault is the same action at each attempt.  No action depends  *)
+(* on how earlier calls have ended, so S3 allows any number of them.       *)
 (*                                                                         *)
 (* A citation names an operation or type of the Amazon S3 API Reference,   *)
 (* and then its section or field, as botocore 1.44.5 ships them.           *)
@@ -60,6 +62,23 @@ ShortPage(c, page) == Evaluate(c, page) /\ page.truncated
 (* DeleteObjects "returns the result of that delete, success or failure" for each *)
 (* key (its description, and "Errors").  The call c is the delete of one key.     *)
 PartialDelete(c) == ServerError(c) /\ IsPending(c) /\ calls[c].request.op = "DeleteObject"
+
+(* Error, "Code": AccessDenied (403) and ExpiredToken (400).  A policy may change, and a      *)
+(* token may expire, between any two requests.  S3 leaves access control out, so a denial is  *)
+(* two of its steps: the call ends while it is pending, and is then decided without any       *)
+(* effect.  After Discard it cannot land late, so a denied request is never applied.          *)
+Deny(c) == IsAwaited(c) /\ IsPending(c) /\ GiveUp(c)
+
+Discard(c) ==
+    /\ IsPending(c) /\ calls[c].lost
+    /\ calls' = [calls EXCEPT ![c] = Decided(@, Status(403))]
+    /\ UNCHANGED store
+
+(* The type AbortIncompleteMultipartUpload: a lifecycle rule aborts an upload that is still   *)
+(* open.  The call c is that abort.  Later requests for the upload get 404, as after any other. *)
+ExpireUpload(c, reply) ==
+    /\ IsPending(c) /\ calls[c].request.op = "AbortMultipartUpload"
+    /\ Execute(c, NoId, reply)
 
 (* A message is held back, or a client is paused.  S3 sets no deadline for any step. *)
 Wait == UNCHANGED vars

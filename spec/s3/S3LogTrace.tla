@@ -10,7 +10,10 @@ EXTENDS S3Faults, S3Logs
 
 VARIABLES number, position
 
-IdIn(reply) == IF "upload" \in DOMAIN reply THEN reply.upload ELSE NoId
+IdIn(reply) ==
+    IF "upload" \in DOMAIN reply THEN reply.upload
+    ELSE IF "version" \in DOMAIN reply THEN reply.version
+    ELSE NoId
 
 (* The store is trusted with a request that S3 does not specify.  The verdict counts these. *)
 Trust(c, reply) ==
@@ -35,6 +38,9 @@ Take(step) ==
           [] action = "ErrorIn200"    -> ErrorIn200(c)
           [] action = "TruncatedBody" -> TruncatedBody(c)
           [] action = "PartialDelete" -> PartialDelete(c)
+          [] action = "Deny"          -> Deny(c)
+          [] action = "Discard"       -> Discard(c)
+          [] action = "ExpireUpload"  -> ExpireUpload(c, step[3])
           [] action = "Trust"         -> Trust(c, step[3])
           [] action = "Forget"        -> Forget(c)
           [] OTHER                    -> FALSE
@@ -44,7 +50,7 @@ TraceInit ==
     /\ position = 1
     /\ LET objects == Logs[number].objects
            Versions(body) == IF body = NoBody THEN <<>> ELSE <<[id |-> NoId, body |-> body]>>
-       IN  store = [Empty("unversioned") EXCEPT !.versions = [k \in DOMAIN objects |-> Versions(objects[k])]]
+       IN  store = [Empty(Logs[number].state) EXCEPT !.versions = [k \in DOMAIN objects |-> Versions(objects[k])]]
     /\ calls = <<>>
 
 TraceNext ==

@@ -9,8 +9,8 @@ EXTENDS Integers, S3Requests
 Steps ==
     << <<"Invoke", 1, Put(1, <<7>>)>>, <<"Execute", 1, Wrote(<<7>>, 0)>>, <<"ServerError", 1>> >>
 
-(* `objects` has the initial body of each key. *)
-Logs == << [objects |-> << <<0>> >>, steps |-> <<1, 2, 3>>] >>
+(* `state` is that of the store, and `objects` has the initial body of each key. *)
+Logs == << [state |-> "unversioned", objects |-> << <<0>> >>, steps |-> <<1, 2, 3>>] >>
 
 PrintsEachStep == FALSE
 =============================================================================

@@ -1,6 +1,8 @@
 """`tracegen app`: finds the bugs of an application that keeps its state in S3."""
 
 import math
+import re
+import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Final
@@ -8,8 +10,9 @@ from typing import Annotated, Final
 import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
-from checker.cli.options import Strict, Verbose
+from checker.cli.options import KnownFile, Strict, Verbose
 from checker.errors import CannotCheck
+from checker.known import KnownFinding, read_known
 from checker.progress import Notify, Progress
 from checker.verdict import Verdict
 from tracegen.cli.options import CORES, AsJson, Runs, parse_faults, parse_options
@@ -20,6 +23,7 @@ from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import new_run
 from tracegen.systems.application.clients import open_application
 from tracegen.systems.application.faults import FAULTS
+from tracegen.systems.application.planning import Selection, Shard
 from tracegen.systems.application.run import run_application
 from tracegen.systems.application.schedule import parse_schedule
 from tracegen.systems.application.search import SearchSettings
@@ -31,6 +35,7 @@ RUNS: Final = Path("runs/app")
 LOCAL_STORE: Final = "amberio_store"
 """The plug-in that provides the S3 store if the user names no endpoint."""
 JOBS: Final = min(2 * CORES, 16)
+SEED_MAX: Final = 999_999_999
 
 
 def app_command(
@@ -45,11 +50,31 @@ def app_command(
         ),
     ] = None,
     minutes: Annotated[
-        float, typer.Option("--minutes", min=0, max=1440, metavar="MINUTES", help="Stop searching after this time.")
+        float,
+        typer.Option("--minutes", min=0, max=1440, metavar="MINUTES", help="Search this long after the first pass."),
     ] = SearchSettings.minutes,
-    schedules: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="Stop searching after this many schedules.")
+    max_minutes: Annotated[
+        float | None,
+        typer.Option(min=0, metavar="MINUTES", help="Stop searching after this time, even within the first pass."),
     ] = None,
+    schedules: Annotated[
+        int | None,
+        typer.Option(min=1, metavar="N", help="Stop searching after this many schedules, even within the first pass."),
+    ] = None,
+    seed: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            max=SEED_MAX,
+            metavar="N",
+            help="Order the schedules after the first pass by this seed.",
+            show_default="a random one",
+        ),
+    ] = None,
+    shard: Annotated[
+        str | None, typer.Option(metavar="K/N", help="Try only the Kth of N disjoint parts of the schedules.")
+    ] = None,
+    known: KnownFile = None,
     faults: Annotated[
         str | None,
         typer.Option(metavar="FAULT,...", help=f"Inject only some of these faults: {', '.join(FAULTS)}."),
@@ -62,7 +87,11 @@ def app_command(
     jobs: Annotated[
         int,
         typer.Option(
-            min=1, max=256, metavar="N", help="Run this many schedules at once.", show_default="two for each core"
+            min=1,
+            max=256,
+            metavar="N",
+            help="Run this many schedules at once, besides those that only wait.",
+            show_default="two for each core",
         ),
     ] = JOBS,
     python: Annotated[
@@ -92,7 +121,9 @@ def app_command(
     The application runs against a bucket that tries each fault that S3 may cause at each request, with and without a
     rival client. A finding has the shortest schedule, the requests that matter, and a command that replays it.
 
-    Example: tracegen app examples/apps/toy --no-pairs
+    The search begins with a first pass over the likeliest faults. If a limit cuts that pass short, there is no verdict.
+
+    Example: tracegen app examples/apps/toy --minutes 0
              tracegen app examples/apps/deltalake --keep-going --minutes 10
              tracegen app app.toml --endpoint http://127.0.0.1:9000
     """
@@ -102,7 +133,11 @@ def app_command(
                 description,
                 options=parse_options(options),
                 minutes=minutes,
+                max_minutes=max_minutes,
                 schedules=schedules,
+                seed=secrets.randbelow(SEED_MAX) if seed is None else seed,
+                shard=shard,
+                known=known,
                 faults=faults,
                 pairs=pairs,
                 keep_going=keep_going,
@@ -124,7 +159,11 @@ async def check_application(
     *,
     options: Mapping[str, str] | None = None,
     minutes: float = SearchSettings.minutes,
+    max_minutes: float | None = None,
     schedules: int | None = None,
+    seed: int = Selection.seed,
+    shard: str | None = None,
+    known: Path | str | None = None,
     faults: Sequence[str] | str | None = None,
     pairs: bool = True,
     keep_going: bool = False,
@@ -150,11 +189,21 @@ async def check_application(
     if (keys or other_region) and not endpoint:
         raise HarnessError("--keys and --region are for another store; name that store with --endpoint")
     schedule = None if replay is None else parse_schedule(replay)
-    settings = SearchSettings(minutes, schedules or math.inf, jobs, faults, pairs, keep_going, schedule)
+    selection = Selection(faults, pairs, seed, Shard() if shard is None else _parse_shard(shard))
     given = [("--set", redacted(f"{name}={value}", options)) for name, value in options.items()]
     others = [("--python", python or ""), ("--endpoint", endpoint or ""), ("--region", other_region or "")]
     command = ["tracegen", "app", str(description), *(word for pair in given + others if pair[1] for word in pair)]
     try:
+        settings = SearchSettings(
+            selection,
+            minutes=minutes,
+            minutes_max=math.inf if max_minutes is None else max_minutes,
+            schedules_max=schedules or math.inf,
+            jobs=jobs,
+            keeps_going=keep_going,
+            known=_read_known(known),
+            replay=schedule,
+        )
         target = parse_target([endpoint] if endpoint else [], None, region, keys)
         store = S3Endpoint(target.urls) if endpoint else load(LOCAL_STORE)
         async with open_application(description, options, python, notify) as application:
@@ -162,3 +211,17 @@ async def check_application(
             return await run_application(application, settings, store, target, run_paths, command, notify)
     except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:
         raise HarnessError(redacted(str(error), options)) from None
+
+
+def _parse_shard(text: str) -> Shard:
+    found = re.fullmatch(r"(\d{1,6})/(\d{1,6})", text)
+    if not found or not 1 <= int(found[1]) <= int(found[2]):
+        raise HarnessError(f"--shard is {text!r}; use K/N with K from 1 to N, such as 2/4")
+    return Shard(int(found[1]), int(found[2]))
+
+
+def _read_known(file: Path | str | None) -> tuple[KnownFinding, ...]:
+    entries = read_known(Path(file) if file else None)
+    if unknown := {name for each in entries for name in each.fault_kinds} - FAULTS.keys():
+        raise HarnessError(f"{file} names the fault {min(unknown)!r}; use one of {', '.join(FAULTS)}")
+    return entries

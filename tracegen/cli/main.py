@@ -34,9 +34,10 @@ EXIT_CODES: Final = {
         "no new finding, but the plug-in is wrong, a run could not be made or checked, or the search was interrupted",
     ),
     "app": ExitCodes(
-        "no schedule that was tried broke a promise",
+        "the first pass has ended, and no schedule that was tried broke a promise",
         "a schedule broke one: the output has its requests, and a command that replays it",
-        "no verdict: the description is wrong, fails without faults or never uses the bucket, or the store is not S3",
+        "no verdict: a limit has cut the first pass short, the description is wrong, fails without faults or never "
+        "uses the bucket, or the store is not S3",
     ),
     "s3": ExitCodes(
         "no promise is broken",

@@ -22,10 +22,11 @@ def check_app(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Verdic
     """Provide a function that tests an application under the faults of S3, and fails the test unless it is accepted.
 
     The function takes the path of a description, and the options of `tracegen app` as keyword arguments. The values of
-    `--set` are the dictionary `options`. It returns the verdict.
+    `--set` are the dictionary `options`, and the `seed` is 1 by default. It returns the verdict. A known finding that
+    has matched is a warning.
 
         def test_commits_survive_the_faults_of_s3(check_app):
-            check_app("tests/app.py", pairs=False, options={"table": "events"})
+            check_app("tests/app.py", minutes=0, options={"table": "events"})
     """
     from checker.report import REPORT_FILE, as_text
     from checker.testing import warn_if_provisional
@@ -40,6 +41,8 @@ def check_app(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Verdic
             raise pytest.fail.Exception(f"could not check: {error}", pytrace=False) from None
         if verdict.status != "accepted":
             pytest.fail(as_text(verdict, report=Path(verdict.run, REPORT_FILE)), pytrace=False)
+        if verdict.known:
+            warnings.warn(as_text(verdict), stacklevel=2)
         warn_if_provisional(verdict)
         return verdict
 

@@ -50,7 +50,7 @@ async def check(
     for other in others:
         verdict = verdict.extended(*other.checks, notes=other.notes, about=other.about)
     if not report.manifest:  # or `checker verify` has read the report
-        about = {**report.options, "system": report.system, "seed": str(report.seed)}
+        about = {} if verdict.coverage else {**report.options, "system": report.system, "seed": str(report.seed)}
         notes = [*report.crashes, *report.unchecked]
         verdict = verdict.extended(
             run_check(report.problems, report.inadequate, report.served_until_us or 0), notes=notes, about=about

@@ -21,5 +21,10 @@ def log_of(*parts: Event | tuple[Request, Reply]) -> BucketLog:
     return BucketLog("schedule", OBJECTS, [replace(each, time_us=10 * n) for n, each in enumerate(events, 1)])
 
 
+def versioned(*parts: Event | tuple[Request, Reply]) -> BucketLog:
+    """Return the log of a bucket with versioning, which starts empty."""
+    return replace(log_of(*parts), objects={}, is_versioned=True)
+
+
 def ok(etag: str = "", **fields: Any) -> Reply:
     return Reply(200, etag=etag, **fields)

@@ -21,8 +21,8 @@ def commit(index: int, value: int, parent: int) -> Request:
 @pytest.mark.gate
 def test_only_the_schedule_with_a_stale_parent_is_refused(tmp_path: Path) -> None:
     race = Invoke(1, "rival", commit(2, 8, 7)), Execute(1, ok()), GiveUp(1, "reset"), (commit(2, 9, 7), Reply(412))
-    logs = [log_of(*race, (commit(3, 9, parent), ok())) for parent in (8, 7, 8)]
-    checks, scope = check_protocol(logs, MANIFEST, tmp_path, log_of((commit(1, 7, 0), ok())))
+    logs = [log_of((commit(1, 7, 0), ok()), *race, (commit(3, 9, parent), ok())) for parent in (8, 7, 8)]
+    checks, scope = check_protocol(logs, MANIFEST, tmp_path)
     assert [(each.status, each.observations) for each in checks] == [("accepted", 3), ("refused", 3), ("accepted", 3)]
     assert "parent = Newest" in checks[1].anomalies[0].explanation
     assert [each.is_ours for each in scope.specs] == [True]

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from checker.bucket import replay
-from checker.bucket.log import Execute, GiveUp, Invoke, Reply, Request, Return
+from checker.bucket.log import LIFECYCLE, Execute, GiveUp, Invoke, Reply, Request, Return
 from checker.bucket.replay import LogResult, check_logs, s3_check
-from checker.tests.bucket.logs import OBJECTS, log_of, ok
+from checker.tests.bucket.logs import OBJECTS, exchange, log_of, ok, versioned
 from checker.tla import tlc
 
 get, put = partial(Request, "GetObject"), partial(Request, "PutObject")
@@ -23,6 +23,11 @@ START = Request("CreateMultipartUpload", "k"), ok(upload="U")
 PART = Request("UploadPart", "k", upload="U", part=1), ok("P")
 PART_COPY = Request("UploadPartCopy", "k", source="a", upload="U", part=1)
 COMPLETE = Request("CompleteMultipartUpload", "k", upload="U", parts=((1, "P"),)), ok("M-1")
+DENIED = GiveUp(1, "error", Reply(403, "AccessDenied"))
+EXPIRED_UPLOAD = exchange(1, Request("AbortMultipartUpload", "k", upload="U"), Reply(204), LIFECYCLE)
+VERSIONS = (put("k"), ok("A", versions=(("k", "1"),))), (put("k"), ok("B", versions=(("k", "2"),)))
+MARKED = Request("DeleteObject", "k"), Reply(204, versions=(("k", "3"),))
+UNDONE = Request("DeleteObjects", keys=("k", "k"), versions=("3", "2")), ok()
 
 
 def page(*keys: str, token: str = "", **fields: Any) -> Reply:
@@ -48,6 +53,13 @@ ALLOWED = {
     "range": log_of((get("a", range="bytes=-8"), Reply(206, etag="A")), (Request("HeadBucket"), ok())),
     "upload": log_of(START, PART, COMPLETE, COMPLETE, (copy("c", source="k"), ok("A")), (get("c"), ok("A"))),
     "copied part": log_of(START, send(PART_COPY), Execute(1, ok("P")), ERROR_IN_200, COMPLETE, (get("k"), ok("M-1"))),
+    "denied": log_of(send(CREATE), DENIED, (CREATE, ok("K"))),
+    "expired token": log_of(send(get("a")), GiveUp(1, "error", Reply(400, "ExpiredToken"))),
+    "expired upload": log_of(START, PART, *EXPIRED_UPLOAD, (COMPLETE[0], MISSING)),
+    "older version": versioned(*VERSIONS, MARKED, (get("k"), MISSING), (get("k", versions=("1",)), ok("A"))),
+    "deleted versions": versioned(*VERSIONS, MARKED, UNDONE, (get("k"), ok("A"))),
+    "one id at two keys": versioned(*VERSIONS, (put("other"), ok("C", versions=(("other", "1"),)))),
+    "quiet batch": versioned(*VERSIONS, (Request("DeleteObjects", keys=("k",)), ok()), (get("k"), MISSING)),
     "unspecified": log_of((Request("GetBucketAcl", unspecified="operation"), ok())),
 }
 FORBIDDEN = {
@@ -67,6 +79,12 @@ FORBIDDEN = {
     "error in the 200 of a PUT": log_of(send(CREATE), ERROR_IN_200),
     "applied, then 503": log_of(*APPLIED, GiveUp(1, "error", Reply(503))),
     "applied, then 403": log_of(*APPLIED, GiveUp(1, "error", Reply(403))),
+    "applied, then denied": log_of(*APPLIED, DENIED),
+    "denied, then applied": log_of(send(CREATE), DENIED, Execute(1, ok("K"))),
+    "completion of an expired upload": log_of(START, PART, *EXPIRED_UPLOAD, COMPLETE),
+    "lost version": versioned(*VERSIONS, (get("k", versions=("1",)), MISSING)),
+    "wrong version": versioned(*VERSIONS, (get("k", versions=("1",)), ok("B"))),
+    "deleted version": versioned(*VERSIONS, MARKED, UNDONE, (get("k"), ok("B"))),
     "truncated without a response": log_of(send(get("a")), GiveUp(1, "truncated")),
     "short last page": log_of((listing(), page("a"))),
     "unordered page": log_of((listing("d/"), page("d/2", "d/1"))),
@@ -92,7 +110,7 @@ def test_logs_that_s3_allows_are_accepted(results: dict[str, LogResult]) -> None
 def test_logs_that_s3_forbids_are_refused_at_their_last_call(results: dict[str, LogResult]) -> None:
     for name, log in FORBIDDEN.items():
         last = log.events[-1]
-        assert isinstance(last, Return | GiveUp)
+        assert isinstance(last, Return | GiveUp | Execute)
         assert results[name].status == "refused", name
         assert results[name].reason.endswith(f"(call {last.call})"), name
 

@@ -1,4 +1,4 @@
-"""A minimal S3 client that retries, as the library of locks.py."""
+"""A minimal S3 client that retries, as the library of the applications in this folder."""
 
 import json
 import os

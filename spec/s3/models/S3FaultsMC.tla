@@ -13,8 +13,9 @@ Offered(c) ==
 
 Fault(c) ==
     \/ ServerError(c) \/ SlowDown(c) \/ Disconnect(c) \/ ErrorIn200(c) \/ TruncatedBody(c) \/ PartialDelete(c)
+    \/ Deny(c) \/ Discard(c)
     \/ \E reply \in Offered(c) :
-        \/ Execute(c, NextId, reply) \/ LandLate(c, NextId, reply)
+        \/ Execute(c, NextId, reply) \/ LandLate(c, NextId, reply) \/ ExpireUpload(c, reply)
         \/ calls[c].request.op = "ListObjects" /\ ShortPage(c, reply)
 
 FaultyNext == ObservedNext \/ \E c \in DOMAIN calls : Fault(c) /\ UNCHANGED history

@@ -45,6 +45,8 @@ from tracegen.systems.templates import RESPONSE_BYTES_MAX, Variables, render
 INHERITED: Final = re.compile(
     r"PATH|USER|LOGNAME|LANG|LC_\w+|TZ|LD_LIBRARY_PATH|PYTHONPATH|JAVA_HOME|CLASSPATH|NODE_PATH|RUST_(LOG|BACKTRACE)"
 )
+CA_VARIABLES: Final = ("AWS_CA_BUNDLE", "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS")
+SHARED_VARIABLE: Final = "SHARED_DIR"
 LOG_FILE: Final = "output.log"
 ERROR_CHARACTERS_MAX: Final = 600
 LOAD_TIMEOUT_S: Final = 300
@@ -54,10 +56,16 @@ _COMMAND_NOT_FOUND: Final = 127  # Bash's exit code
 
 @dataclass(frozen=True)
 class Bucket:
-    """The bucket as one client sees it. `endpoint` is a URL such as "http://127.0.0.1:9000"."""
+    """The bucket as one client sees it.
+
+    Attributes:
+        endpoint: A URL such as "http://127.0.0.1:9000".
+        ca_file: The certificate of the authority that clients must trust for an HTTPS endpoint, or "".
+    """
 
     endpoint: str
     name: str
+    ca_file: str = ""
     access_key: str = "tracegen"
     secret_key: str = "tracegen-secret"
     region: str = "us-east-1"
@@ -71,6 +79,7 @@ class Bucket:
             "AWS_SECRET_ACCESS_KEY": self.secret_key,
             "AWS_ALLOW_HTTP": "true",
             "AWS_EC2_METADATA_DISABLED": "true",
+            **dict.fromkeys(CA_VARIABLES if self.ca_file else (), self.ca_file),
         }
 
 
@@ -213,6 +222,8 @@ class Application:
     ) -> Client:
         """Start a client, which lives until it is killed or the application is closed.
 
+        The client shares the directory `shared` with all clients whose `directory` has the same parent.
+
         Args:
             name: The client's name, which templates see as `client`.
             directory: The directory for the client's `work`, `home` and `tmp` directories, and for its `LOG_FILE`.
@@ -229,6 +240,8 @@ class Application:
         variables = {
             "bucket": bucket.name,
             "endpoint": bucket.endpoint,
+            "ca_file": bucket.ca_file,
+            "shared": shared_directory(directory),
             "client": name,
             "folder": self.description.file.parent,
             "options": declared.options,
@@ -300,15 +313,16 @@ async def open_application(
         options = {key: value for key, value in options.items() if key not in dependencies.packages}
     notify(f"loading {path}")
     with TemporaryDirectory(prefix="tracegen-app-") as temporary:
-        async with _fork_server(file, python, Path(temporary)) as control:
+        directory = Path(temporary, "loader")
+        async with _fork_server(file, python, directory) as control:
             application = Application(Description(file, Declaration(), {}), control)
             try:
                 try:
                     async with asyncio.timeout(LOAD_TIMEOUT_S):
-                        await application._load(options, dependencies.packages, Path(temporary))
+                        await application._load(options, dependencies.packages, directory)
                 except (_ProcessEnded, TimeoutError) as error:
                     reason = str(error) or f"loading took more than {LOAD_TIMEOUT_S} s"
-                    output = _one_line((Path(temporary) / LOG_FILE).read_text(encoding="utf-8", errors="replace"))
+                    output = _one_line((directory / LOG_FILE).read_text(encoding="utf-8", errors="replace"))
                     raise HarnessError(f"{file} cannot be loaded: {reason}. Output: {output or 'none'}") from None
                 yield application
             finally:
@@ -349,9 +363,15 @@ def _find_python(python: str | None) -> tuple[Path, dict[str, str]]:
     return interpreter, inherited | {"PATH": os.pathsep.join(map(str, folders))}
 
 
+def shared_directory(directory: Path) -> Path:
+    """Return the directory that a client with this `directory` shares with the other clients of its schedule."""
+    return directory.parent / "shared"
+
+
 def _make_directories(directory: Path) -> dict[str, str]:
     """Create a client's directories, and return the environment variables that name them."""
     paths = {"PWD": directory / "work", "HOME": directory / "home", "TMPDIR": directory / "tmp"}
+    paths[SHARED_VARIABLE] = shared_directory(directory)
     for path in paths.values():
         path.mkdir(parents=True, exist_ok=True)
     return {key: str(path) for key, path in paths.items()}

@@ -17,7 +17,7 @@ from tracegen.systems.application.models import MODELS, ApplicationModel
 
 FILES: Final = ("app.py", "app.toml")
 """The file names that make a folder a description, in order of preference."""
-OPTIONAL_FUNCTIONS: Final = ("set_up", "recover")
+OPTIONAL_FUNCTIONS: Final = ("set_up", "remove", "recover")
 FUNCTIONS: Final = frozenset(OPTIONAL_FUNCTIONS).union(*(model.functions for model in MODELS.values()))
 
 Command = Annotated[str, msgspec.Meta(min_length=1)] | Annotated[list[str], msgspec.Meta(min_length=1)]
@@ -37,8 +37,14 @@ class Declaration(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         environment: More environment variables for the clients, as Jinja templates.
         options: The settings that `--set` may change, with their defaults.
         version_command: A command whose first line of output names the application's version.
-        timeout_s: The time after which a call counts as stuck.
+        timeout_s: The longest time that a call needs once the faults have ended.
         lease_s: The time after which a lock of the application expires by itself, or 0 if none does.
+        single_writer: Whether the application allows only one client at a time to write or to run the maintenance.
+        concurrent_set_up: Whether several clients may run `set_up` at once.
+        fault_attempts: The number of attempts after which a lasting fault ends.
+        survey_writes: The number of writes in the run that looks for calls with new kinds of request.
+        https: Whether the bucket is served over HTTPS, with a certificate from a throwaway authority.
+        versioning: Whether the bucket keeps the versions of its objects.
         fork: Whether a Python description's imports are done once for all clients. Set this to false if a library
             starts threads, draws an id or reads the AWS variables while it is imported.
     """
@@ -53,6 +59,12 @@ class Declaration(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     version_command: Command | None = None
     timeout_s: Annotated[float, msgspec.Meta(gt=0)] = 60.0
     lease_s: Annotated[float, msgspec.Meta(ge=0)] = 0.0
+    single_writer: bool = False
+    concurrent_set_up: bool = False
+    fault_attempts: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 30
+    survey_writes: Annotated[int, msgspec.Meta(ge=3, le=1000)] = 12
+    https: bool = False
+    versioning: bool = False
     fork: bool = True
 
 
@@ -91,6 +103,10 @@ class Description:
     @property
     def has_set_up(self) -> bool:
         return "set_up" in self.functions
+
+    @property
+    def has_remove(self) -> bool:
+        return "remove" in self.functions and self.declared.model == "set"
 
     @property
     def has_recover(self) -> bool:
@@ -170,12 +186,18 @@ def _check_functions(declared: Declaration, functions: set[str], *, is_python: b
     if missing := set(model.functions) - functions:
         raise ValueError(f"`{min(missing)}` is missing; {needs}")
     unused = functions - {*model.functions, *OPTIONAL_FUNCTIONS}
+    if "remove" in functions and declared.model != "set" and not is_python:
+        raise ValueError(f"`remove` would never run, because only the model set has removals; {needs}")
     if unused and not is_python:  # a module may call such a function itself
         raise ValueError(f"`{min(unused)}` would never run; {needs}")
     if declared.views and not model.has_read:
         raise ValueError(f"the model {declared.model} has no `read` to compare views with; remove `views`")
     if declared.lease_s and declared.model == "mutex":
         raise ValueError("a lock that expires is no mutex; test the state that it protects, with another model")
+    if declared.single_writer and (declared.model == "mutex" or declared.concurrent_set_up):
+        raise ValueError("`single_writer` excludes the rival that a mutex or `concurrent_set_up` needs; remove it")
+    if declared.concurrent_set_up and "set_up" not in functions:
+        raise ValueError("`concurrent_set_up` is set, but there is no `set_up`; without one, first writes always race")
     names = [*declared.maintenance, *declared.views]
     for name in names:
         if name in FUNCTIONS or names.count(name) > 1 or not name.isidentifier():

@@ -6,10 +6,10 @@ from typing import Final, Literal
 
 from checker.bucket.log import Reply, Request
 
-Effect = Literal[
-    "hold", "pause", "kill", "error", "reset", "timeout", "late", "conflict", "truncate", "short", "empty", "partial"
-]
-_UPLOAD_WRITES: Final = ("CreateMultipartUpload", "UploadPart", "UploadPartCopy", "AbortMultipartUpload")
+Effect = (
+    Literal["hold", "pause", "kill", "error", "reset", "timeout", "late", "conflict", "abort"]
+    | Literal["truncate", "short", "empty", "partial"]
+)
 
 
 @dataclass(frozen=True)
@@ -23,6 +23,8 @@ class BucketFault:
         words: The rest of a sentence whose subject is the request.
         is_applied: Whether the store executes the request before the window opens and the effect occurs.
         error: The response, if the effect is "error".
+        lasts_for: The later requests that meet the effect too, and are not applied: those of the client with the same
+            operation and key, all of the client's, or none. injection.py says when such a fault ends.
     """
 
     name: str
@@ -33,11 +35,17 @@ class BucketFault:
     words: str
     is_applied: bool = False
     error: Reply = Reply(500, "InternalError")  # noqa: RUF009 # it is frozen
+    lasts_for: Literal["request", "client", ""] = ""
 
     @property
     def needs_rival(self) -> bool:
         """Whether the fault changes nothing unless a rival acts in its window."""
         return self.effect in ("hold", "pause", "conflict")
+
+    @property
+    def ends_subject(self) -> bool:
+        """Whether the fault's window opens only when the subject has ended, so that the two never run at once."""
+        return self.effect in ("kill", "late")
 
     def can_alter(self, reply: Reply) -> bool:
         """Return whether the store's reply has enough content for this fault, such as two entries for a short page."""
@@ -47,29 +55,31 @@ class BucketFault:
 
 
 def _any(request: Request) -> bool:
-    return not request.unspecified
+    return True
 
 
 def _write(request: Request) -> bool:
-    return _any(request) and (bool(request.written_keys) or request.operation in _UPLOAD_WRITES)
+    return not request.is_read
 
 
 def _conditional(request: Request) -> bool:
-    return _write(request) and request.is_conditional
+    return bool(request.written_keys) and request.is_conditional and not request.unspecified
 
 
 def _batch(request: Request) -> bool:
-    return _any(request) and bool(request.keys)
+    return bool(request.keys) and not (request.unspecified or request.versions)
 
 
 def _among(*operations: str) -> Callable[[Request], bool]:
-    return lambda request: _any(request) and request.operation in operations
+    return lambda request: request.operation in operations
 
 
 _list: Final = _among("ListObjects")
 _download: Final = _among("GetObject", "ListObjects")
 _slow: Final = _among("CopyObject", "UploadPartCopy", "CompleteMultipartUpload")
+_upload: Final = _among("UploadPart", "UploadPartCopy", "CompleteMultipartUpload")
 _IN_200: Final = Reply(200, "InternalError")
+_SLOW_DOWN: Final = Reply(503, "SlowDown")
 
 # fmt: off
 FAULTS: Final = {fault.name: fault for fault in (
@@ -79,8 +89,22 @@ FAULTS: Final = {fault.name: fault for fault in (
     BucketFault("hold", "hold", "Wait", _any, 0, "is delayed on its way to the bucket"),
     BucketFault("reset", "reset", "Disconnect", _any, 1, "is not applied, and its connection is reset"),
     BucketFault("500", "error", "ServerError", _any, 3, "is not applied, and is answered with 500"),
-    BucketFault("503", "error", "SlowDown", _any, 3, "is not applied, and is answered with 503",
-                error=Reply(503, "SlowDown")),
+    BucketFault("503", "error", "SlowDown", _any, 3, "is not applied, and is answered with 503", error=_SLOW_DOWN),
+    BucketFault("lasting-500", "error", "ServerError", _any, 2,
+                "is not applied, and is answered with 500, as are its retries", lasts_for="request"),
+    BucketFault("lasting-503", "error", "SlowDown", _any, 4,
+                "is not applied, and is answered with 503, as are its retries", error=_SLOW_DOWN, lasts_for="request"),
+    BucketFault("lasting-reset", "reset", "Disconnect", _any, 3,
+                "is not applied, and its connection is reset, as are those of its retries", lasts_for="request"),
+    BucketFault("applied-lasting-500", "error", "ServerError", _write, 0,
+                "is applied, but answered with 500, as are its retries", True, lasts_for="request"),
+    BucketFault("denied", "error", "Deny", _any, 1, "is not applied, and is answered with 403 AccessDenied",
+                error=Reply(403, "AccessDenied"), lasts_for="request"),
+    BucketFault("expired", "error", "Deny", _any, 2,
+                "is not applied, and is answered with 400 ExpiredToken, as are the call's later requests",
+                error=Reply(400, "ExpiredToken"), lasts_for="client"),
+    BucketFault("aborted-upload", "abort", "ExpireUpload", _upload, 0,
+                "finds that a lifecycle rule has aborted its upload"),
     BucketFault("late", "late", "LandLate", _write, 2, "loses its connection, but stays on its way to the bucket"),
     BucketFault("409", "conflict", "Conflict", _conditional, 1, "meets a rival's write, and is answered with 409"),
     BucketFault("error-in-200", "error", "ErrorIn200", _slow, 0,

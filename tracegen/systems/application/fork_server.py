@@ -51,6 +51,7 @@ class Session:
     def __init__(self, file: Path) -> None:
         self._file = file
         self._names: dict[str, Any] = {}
+        self._loop: Any = None
 
     def enter(self, environment: dict[str, str], directory: str, log: str) -> None:
         """Take on a client's environment variables and working directory, and send all output to the file `log`."""
@@ -99,16 +100,14 @@ class Session:
         try:
             result = function(*arguments)
             if inspect.iscoroutine(result):
-                import asyncio  # slow to import, and few descriptions need it
-
-                result = asyncio.run(result)
+                result = self._event_loop().run_until_complete(result)
             if inspect.isgenerator(result):
                 result = list(result)
         except BaseException as error:  # a panic in a Rust library is no Exception
             is_own = traceback.extract_tb(error.__traceback__)[-1].filename == str(self._file)
             if is_own and (type(error) is NameError or isinstance(error, ImportError)):
                 raise
-            traceback.print_exc()
+            traceback.print_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next)
             text = f"{type(error).__name__}: {error}"
             is_definite = any(
                 re.search(each, text) if isinstance(each, str) else isinstance(error, each)
@@ -150,6 +149,13 @@ class Session:
                 raise DescriptionBug("--set has no effect; assign `options = {...}` at the top level of this file")
             self._names = vars(module)
         return self._names
+
+    def _event_loop(self) -> Any:
+        """Return the client's only event loop. A handle that one call has opened may be bound to it."""
+        import asyncio  # slow to import, and few descriptions need it
+
+        self._loop = self._loop or asyncio.new_event_loop()
+        return self._loop
 
     def _list(self, key: str) -> list[Any]:
         value = self._names.get(key, [])

@@ -1,20 +1,32 @@
 """Injects the faults of one schedule into the requests that arrive at the proxy."""
 
 import asyncio
-from collections.abc import Mapping
+import math
+import time
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal, Protocol
 
+from checker.bucket.log import Request
 from tracegen.backends.origin_responses import s3_error
 from tracegen.core.cluster import Response
 from tracegen.core.history import RunClock
-from tracegen.systems.application.faults import FAULTS
+from tracegen.systems.application.description import Declaration
+from tracegen.systems.application.faults import FAULTS, BucketFault
 from tracegen.systems.application.lane import Lane
 from tracegen.systems.application.messages import batch_delete, delete_result, empty_page, reply_of
 from tracegen.systems.application.proxy import Exchange, Proxy
 from tracegen.systems.application.schedule import RIVAL, Injection, Schedule, Steps
 
 POLL_S: Final = 0.05
+WITHHELD_SHARE: Final = 4 / 3
+"""The time for which a response is withheld, as a multiple of `timeout_s`. By default, boto3 waits for `timeout_s`."""
+UNTHROTTLED_REPEATS: Final = 200
+THROTTLE_S: Final = 0.2
+_MESSAGE: Final = "The request has failed."
 _TOKEN: Final = "continuation-token"
 
 
@@ -34,24 +46,71 @@ class ClientControl(Protocol):
         """Kill, pause or resume a client, and log that."""
 
 
-class Injector:
-    """The handler of a schedule's requests, with its proxy. `fired` has the injections that have taken effect.
+@dataclass
+class _Outage:
+    """A lasting fault that has begun at `request`, with the number of attempts that it has made fail."""
 
-    `timeout_s` is the time for which a response is withheld in the hope that its client times out.
+    fault: BucketFault
+    request: Request
+    until_s: float
+    attempts: int = 1
+
+    def affects(self, request: Request) -> bool:
+        is_retry = (request.operation, request.key) == (self.request.operation, self.request.key)
+        return is_retry or self.fault.lasts_for == "client"
+
+
+class Injector:
+    """The handler of a schedule's requests, with its proxy. It injects nothing until `begin` is called.
+
+    A lasting fault ends with the client's call, after the description's `fault_attempts`, or after its `timeout_s`,
+    whichever comes first.
+
+    Attributes:
+        fired: The injections that have taken effect.
+        last_failed: The number of the last request that a lasting fault has made fail, by client.
     """
 
     def __init__(
-        self, schedule: Schedule, lane: Lane, clock: RunClock, control: ClientControl, timeout_s: float
+        self, schedule: Schedule, lane: Lane, clock: RunClock, control: ClientControl, declared: Declaration
     ) -> None:
         self.proxy = Proxy(str(schedule), lane, clock, self._handle)
         self.fired: set[Injection] = set()
-        self._injections = schedule.injections
+        self.last_failed: dict[str, int] = {}
+        self._schedule = schedule
         self._control = control
-        self._timeout_s = timeout_s
+        self._declared = declared
+        self._injections: Sequence[Injection] = ()
+        self._earlier_requests = 0
+        self._in_progress = 0
+        self._withheld = 0
+        self._disturbed_s = -math.inf
+        self._outages: dict[str, _Outage] = {}
         self._late: dict[Injection, Exchange] = {}
         self._late_windows: list[Steps] = []
+        self._repeats = Counter[tuple[str, Request]]()
         self._positions: dict[str, Mapping[str, str]] = {}
         """The query parameters that say where a list continues, by the token of an empty page."""
+
+    @property
+    def calm_s(self) -> float:
+        """The time since a fault last held back or disturbed a request, or infinity if none has."""
+        return 0.0 if self._in_progress else time.monotonic() - self._disturbed_s
+
+    @property
+    def is_stalling(self) -> bool:
+        """Whether a client is probably asleep, because it waits for a withheld response or backs off from an error."""
+        return bool(self._withheld) or any(each.attempts > 1 for each in self._outages.values())
+
+    def begin(self) -> None:
+        """Inject the schedule's faults from now on. The names of their requests count from here."""
+        self._injections, self._earlier_requests = self._schedule.injections, len(self.proxy.invokes)
+
+    async def end_call(self, client: str) -> None:
+        """End the client's lasting fault. The late requests of a single writer land now, before the next write."""
+        self._outages.pop(client, None)
+        if self._declared.single_writer:
+            await self._land_all()
 
     async def run_late_windows(self) -> None:
         """Run the windows of late requests. Call this when the subject has ended."""
@@ -60,24 +119,63 @@ class Injector:
 
     async def finish(self) -> None:
         """Apply the late requests that are still on their way, and inject nothing from now on."""
-        self._injections = ()
-        for injection in list(self._late):
-            await self._land(injection, is_as_planned=injection.lands_after is None)
+        self._injections, self._outages = (), {}
+        await self._land_all()
 
     async def _handle(self, exchange: Exchange) -> None:
-        invokes, query = self.proxy.invokes, dict(exchange.message.query)
+        invokes, query = self.proxy.invokes[self._earlier_requests :], dict(exchange.message.query)
         if (position := self._positions.get(query.pop(_TOKEN, ""))) is not None:
             exchange.message = exchange.message._replace(query={**query, **position})
         due = [each for each in self._late if each.lands_after and each.lands_after.is_last_of(invokes)]
         injection = next((each for each in self._injections if each.request.is_last_of(invokes)), None)
         if injection and FAULTS[injection.fault].applies(exchange.request):
-            response = await self._inject(injection, exchange)
+            with self._disturbing():
+                response = await self._inject(injection, exchange)
+        elif outage := self._outage_at(exchange):
+            outage.attempts, exchange.fault, response = outage.attempts + 1, outage.fault.name, None
+            with self._disturbing():
+                await self._fail(outage.fault, exchange)
         else:
+            await self._throttle(exchange)
             response = await self.proxy.execute(exchange)
-        for each in due:
+        for each in filter(self._late.__contains__, due):
             await self._land(each, is_as_planned=True)
         if response:
             await exchange.respond(response)
+
+    @contextmanager
+    def _disturbing(self) -> Iterator[None]:
+        self._in_progress += 1
+        try:
+            yield
+        finally:
+            self._in_progress, self._disturbed_s = self._in_progress - 1, time.monotonic()
+
+    def _outage_at(self, exchange: Exchange) -> _Outage | None:
+        """Return the lasting fault that a request meets, if there is one."""
+        outage = self._outages.get(exchange.client)
+        if outage and (outage.attempts >= self._declared.fault_attempts or time.monotonic() > outage.until_s):
+            del self._outages[exchange.client]
+            return None
+        return outage if outage and outage.affects(exchange.request) else None
+
+    async def _throttle(self, exchange: Exchange) -> None:
+        """Slow a client down that repeats a request without a pause, so that its log stays small enough for TLC."""
+        self._repeats[exchange.client, exchange.request] += 1
+        if self._repeats[exchange.client, exchange.request] > UNTHROTTLED_REPEATS:
+            await asyncio.sleep(THROTTLE_S)
+
+    async def _fail(self, fault: BucketFault, exchange: Exchange) -> None:
+        if fault.lasts_for:
+            self.last_failed[exchange.client] = exchange.call
+        if fault.effect == "reset":
+            exchange.disconnect("reset")
+        else:
+            await exchange.respond(s3_error(fault.error.status, fault.error.code, _MESSAGE), is_error=True)
+
+    async def _land_all(self) -> None:
+        while injection := next(iter(self._late), None):
+            await self._land(injection, is_as_planned=injection.lands_after is None)
 
     async def _land(self, injection: Injection, *, is_as_planned: bool) -> None:
         exchange = self._late.pop(injection)
@@ -122,17 +220,20 @@ class Injector:
     ) -> Response | None:
         fault = FAULTS[injection.fault]
         match fault.effect:
-            case "error":
-                await exchange.respond(s3_error(fault.error.status, fault.error.code, "Try again."), is_error=True)
-            case "reset":
-                exchange.disconnect("reset")
+            case "error" | "reset":
+                if fault.lasts_for:
+                    until_s = time.monotonic() + self._declared.timeout_s
+                    self._outages[exchange.client] = _Outage(fault, exchange.request, until_s)
+                await self._fail(fault, exchange)
             case "timeout":
-                for _ in range(int(self._timeout_s / POLL_S)):
-                    if not exchange.is_connected:
-                        return response
-                    await asyncio.sleep(POLL_S)
+                if await self._outwait(exchange):
+                    return response
                 self.fired.discard(injection)
                 exchange.disconnect("reset")
+            case "abort":
+                if not await self.proxy.abort_upload(exchange.request, exchange.take_fault()):
+                    self.fired.discard(injection)
+                return await self.proxy.execute(exchange)
             case "truncate":
                 assert response is not None
                 await exchange.truncate(response)
@@ -150,6 +251,15 @@ class Injector:
             case _:
                 return response or await self.proxy.execute(exchange)
         return None
+
+    async def _outwait(self, exchange: Exchange) -> bool:
+        """Withhold a response, and return whether its client has given up."""
+        self._withheld += 1
+        for _ in range(int(WITHHELD_SHARE * self._declared.timeout_s / POLL_S)):
+            if exchange.is_connected:
+                await asyncio.sleep(POLL_S)
+        self._withheld -= 1
+        return not exchange.is_connected
 
 
 def _is_alterable(injection: Injection, exchange: Exchange, response: Response) -> bool:
@@ -183,7 +293,7 @@ async def _delete_half(exchange: Exchange, lane: Lane) -> Response:
     keys = tuple(dict.fromkeys(exchange.request.keys))
     failed = keys[: (len(keys) + 1) // 2]
     if others := keys[len(failed) :]:
-        response = await lane.execute(batch_delete(others))
+        response = await lane.execute(batch_delete((key, "") for key in others))
         if not (reply := reply_of(exchange.request, response)).is_ok:
             return response
         failed += reply.failed

@@ -2,101 +2,95 @@
 
 import asyncio
 import uuid
-from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from checker.bucket.log import Request
 from checker.bucket.wire import parse_request
 from checker.history.s3 import calls
 from tracegen.backends.origin_responses import s3_error
 from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.systems.application.messages import BUCKET, Message, headers_of, reply_of
+from tracegen.systems.application.messages import (
+    BUCKET,
+    Message,
+    batch_delete,
+    enable_versioning,
+    listed_versions,
+    reply_of,
+)
 from tracegen.systems.s3 import wire
 from tracegen.systems.s3.session import S3Target, connection_to
 
-Snapshot = Mapping[str, Message]
-"""The PutObject that recreates each object of a bucket, by key, with the oldest object first."""
 IDLE_S: Final = 2.0
 """The idle time after which a connection is not reused, because the store might close it under the next request."""
-_STORED_HEADERS: Final = (
-    *("x-amz-meta-", "content-type", "content-encoding", "content-language", "content-disposition"),
-    *("cache-control", "expires"),
-)
 
 
 class Lane:
-    """A temporary bucket that remembers which keys were written, so that only those need to be restored.
+    """A temporary bucket, which is emptied before each schedule.
 
+    No state is ever copied into the bucket: a copy would have other times, version ids or ETags than the original.
     Calls must not overlap. Every method raises HarnessError if the store itself fails, because the bucket's content is
-    then unknown. `etags` has the ETag of each object after the last `restore`, by key.
+    then unknown.
     """
 
-    def __init__(self, target: S3Target) -> None:
+    def __init__(self, target: S3Target, is_versioned: bool) -> None:
         self.name = f"amberio-app-{uuid.uuid4().hex[:12]}"
-        self.etags: dict[str, str] = {}
+        self.is_versioned = is_versioned
         self.exists = False
         self._target = target
         self._url = target.urls[0]
         self._connection = connection_to(self._url)
         self._used_s = 0.0
-        self._written: dict[str, None] = {}
         self._uploads: dict[str, str] = {}
 
     async def execute(self, message: Message) -> Response:
         """Send a client's request to the store. Changes of the bucket's own settings are not supported."""
         request = parse_request(*message)
-        if message.method not in ("GET", "HEAD"):
-            if request.operation == "CreateBucket":
+        if not (request.is_read or message.key or request.operation == "DeleteObjects"):
+            enables_versioning = request.operation == "PutBucketVersioning" and b">Enabled<" in message.body
+            if request.operation == "CreateBucket" or (enables_versioning and self.is_versioned):
                 return Response(200, {}, b"")
-            if not message.key and request.operation != "DeleteObjects":
-                return s3_error(501, "NotImplemented", f"tracegen app cannot undo {request.operation}")
-            for key in filter(None, (message.key, *request.keys)):
-                self._written[key] = self._written.pop(key, None)  # the newest comes last
+            advice = "; set `versioning` in the description" if enables_versioning else ""
+            return s3_error(501, "NotImplemented", f"tracegen app cannot undo {request.operation}{advice}")
         response = await self._send(message)
         if request.operation == "CreateMultipartUpload" and (upload := reply_of(request, response).upload):
             self._uploads[upload] = message.key
         return replace(response, body=response.body.replace(self.name.encode(), BUCKET.encode()))
 
-    async def snapshot(self) -> Snapshot:
-        """Read all objects that were written since the bucket was empty."""
-        objects = {}
-        for key in self._written:
-            response = await self._require(Message("GET", key), 404)
-            headers = {name: value for name, value in headers_of(response).items() if name.startswith(_STORED_HEADERS)}
-            if response.status != 404:
-                objects[key] = Message("PUT", key, {}, headers, response.body)
-        return objects
-
-    async def restore(self, snapshot: Snapshot) -> None:
-        """Create the bucket if necessary, and make it hold exactly the snapshot's objects."""
+    async def empty(self) -> None:
+        """Create the bucket if necessary, and remove all its uploads, objects and versions."""
         if not self.exists:
             creation = wire.encode(calls.Request("CreateBucket"), self.name, self._target.region)
             await self._require(Message("PUT", headers=creation.headers, body=creation.body))
             self.exists = True
+            if self.is_versioned:
+                await self._require(enable_versioning())
         while self._uploads:
             upload, key = self._uploads.popitem()
             await self._require(Message("DELETE", key, {"uploadId": upload}), 404)
-        for key in {*self._written, *self.etags}.difference(snapshot):
-            await self._require(Message("DELETE", key), 404)
-            self.etags.pop(key, None)
-        for key, put in snapshot.items():
-            if key in self._written or key not in self.etags:
-                self._written[key] = None
-                self.etags[key] = reply_of(Request("PutObject"), await self._require(put)).etag
-        self._written.clear()
+        deleted: list[tuple[str, str]] = []
+        while listed := await self._first_page():
+            if listed == deleted:
+                raise HarnessError(f"the store at {self._url} still lists {listed[0][0]!r} after deleting it")
+            await self._require(batch_delete(deleted := listed))
 
     async def delete(self) -> None:
         """Delete the bucket with its content, and close the connection."""
         try:
             if self.exists:
-                await self.restore({})
+                await self.empty()
                 await self._require(Message("DELETE"))
                 self.exists = False
         finally:
             self._connection.close()
+
+    async def _first_page(self) -> list[tuple[str, str]]:
+        """Return some of the bucket's keys, each with a version id or ""."""
+        if self.is_versioned:
+            return listed_versions(await self._require(Message("GET", query={"versions": ""})))
+        message = Message("GET", query={"list-type": "2"})
+        return [(key, "") for key, _ in reply_of(parse_request(*message), await self._require(message)).entries]
 
     async def _require(self, message: Message, tolerated: int = 0) -> Response:
         response = await self._send(message)

@@ -3,10 +3,12 @@
 import base64
 import hashlib
 import io
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 from xml.sax.saxutils import escape
+
+from defusedxml.ElementTree import fromstring
 
 from checker.bucket.log import Reply, Request
 from checker.bucket.wire import parse_reply
@@ -83,11 +85,25 @@ def empty_page(request: Request, token: str) -> Response:
     )
 
 
-def batch_delete(keys: Sequence[str]) -> Message:
-    """Return a DeleteObjects for these keys."""
-    body = _document("Delete", "".join(f"<Object><Key>{escape(key)}</Key></Object>" for key in keys))
-    digest = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
-    return Message("POST", "", {"delete": ""}, {"content-md5": digest, "content-type": "application/xml"}, body)
+def batch_delete(targets: Iterable[tuple[str, str]]) -> Message:
+    """Return a DeleteObjects for these keys, each with a version id or ""."""
+    entries = (
+        f"<Object><Key>{escape(key)}</Key>{f'<VersionId>{escape(version)}</VersionId>' if version else ''}</Object>"
+        for key, version in targets
+    )
+    return _with_document("POST", "delete", _document("Delete", "".join(entries)))
+
+
+def enable_versioning() -> Message:
+    """Return the PutBucketVersioning that enables versioning."""
+    return _with_document("PUT", "versioning", _document("VersioningConfiguration", "<Status>Enabled</Status>"))
+
+
+def listed_versions(response: Response) -> list[tuple[str, str]]:
+    """Return the key and the id of each version and delete marker in a page of ListObjectVersions."""
+    root = fromstring(response.body)
+    entries = (*root.iterfind("{*}Version"), *root.iterfind("{*}DeleteMarker"))
+    return [(each.findtext("{*}Key", ""), each.findtext("{*}VersionId", "")) for each in entries]
 
 
 def delete_result(message: Message, keys: Sequence[str], failed: Sequence[str]) -> Response:
@@ -99,6 +115,11 @@ def delete_result(message: Message, keys: Sequence[str], failed: Sequence[str]) 
 
 def _document(root: str, content: str) -> bytes:
     return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root} xmlns="{_NAMESPACE}">{content}</{root}>'.encode()
+
+
+def _with_document(method: str, subresource: str, body: bytes) -> Message:
+    digest = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
+    return Message(method, "", {subresource: ""}, {"content-md5": digest, "content-type": "application/xml"}, body)
 
 
 def _ok(root: str, content: str) -> Response:

@@ -1,17 +1,23 @@
 """The calls that an application's clients make under each consistency model, and their records in the history."""
 
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from itertools import islice
+from typing import Any, ClassVar, Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from checker.history.cycles import Isolation
-from checker.history.model import Model
+from checker.history.model import Model, Signature, Value
 from checker.history.models.append import AppendLists
 from checker.history.models.mutex import Mutex
 from checker.history.models.registers import Register
+from checker.history.models.rules import successful
 from checker.history.models.sets import GrowOnlySet
 from checker.operations import Operation, Outcome
+from checker.verdict import Anomaly
+from tracegen.systems.application.schedule import WRITE
 
 
 class Call(NamedTuple):
@@ -66,6 +72,10 @@ class ApplicationModel:
         """Return the calls that a rival makes while another client's request is held back."""
         return (Call(self.write_function, number),)
 
+    def step_of(self, function: str) -> str:
+        """Return the step of a schedule that calls a function of the description."""
+        return WRITE if any(call.function == function for call in self.write(1)) else function
+
     def agree(self, state: Any, view: Any) -> bool:
         """Return whether the results of `read` and of a view describe the same state."""
         return bool(state == view)
@@ -90,6 +100,40 @@ class ApplicationModel:
     def _recorded(self, call: Call, reply: Reply) -> tuple[str, Any, Reply]:
         """Return the function, the argument and the reply in the checker's terms."""
         return call.function, call.argument, reply
+
+
+class _TwoPhaseSet(GrowOnlySet):
+    """A set from which a value can be removed for good. A value is removed only after its addition has returned."""
+
+    functions: ClassVar = {**GrowOnlySet.functions, "remove": Signature(Value)}
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        removed = sorted({each.argument for each in operations if each.function == "remove"})
+        for value in removed:
+            yield from islice(self._check_removed(value, operations), 1)
+        yield from super().check(
+            [
+                replace(each, result=[value for value in each.result if value not in removed]) if each.result else each
+                for each in operations
+                if each.argument not in removed
+            ]
+        )
+
+    @staticmethod
+    def _check_removed(value: int, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        reads = successful(operations, "read")
+        removals = [each for each in operations if each.function == "remove" and each.argument == value]
+        proofs = [*successful(removals, "remove"), *(read for read in reads if value not in read.result)]
+        for read in reads:
+            began = [each for each in removals if each.invoke_us < read.latest_us]
+            if (copies := read.result.count(value)) > 1:
+                yield Anomaly("duplicate", f"#{read.id} has {copies} copies of the value {value}.", (read,))
+            elif copies and (proof := next((each for each in proofs if each.latest_us < read.invoke_us), None)):
+                text = f"{value} was gone when #{proof.id} returned, but #{read.id} has it."
+                yield Anomaly("lost-removal", text, (proof, read))
+            elif not copies and all(each.outcome == "failed" for each in began):
+                text = f"#{read.id} lacks the value {value}, although no removal of it can have taken effect."
+                yield Anomaly("lost-write", text, (*began, read))
 
 
 class _Set(ApplicationModel):
@@ -136,7 +180,7 @@ class _Mutex(ApplicationModel):
 
 _ONCE: Final = "Each acknowledged write takes effect exactly once, and a write with a definite error never does."
 MODELS: Final = {
-    "set": _Set(GrowOnlySet(), _ONCE, "add", list[int]),
+    "set": _Set(_TwoPhaseSet(), _ONCE, "add", list[int]),
     "register": ApplicationModel(Register(), "A read returns the value of the latest write.", "write", int | None),
     "counter": _Counter(GrowOnlySet(), f"{_ONCE} A sum is shown as the list of its terms.", "add", int),
     "append": _Append(

@@ -1,12 +1,12 @@
 """Names by which a request is recognised in another run, although its key may contain random ids. No I/O."""
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from checker.bucket.log import Invoke
+from checker.bucket.log import Invoke, Reply
 
 _VARYING: Final = re.compile(
     r"""(?<![a-z0-9]) (?: [0-9a-f]{8} (?:-[0-9a-f]{4}){3} -[0-9a-f]{12}  # a UUID
@@ -22,7 +22,8 @@ _ADJACENT: Final = re.compile(r"\*(?:[-_.:]?\*)+")
 class RequestName(NamedTuple):
     """The nth request, from 1, that a client sends with an S3 operation and a key that matches a pattern.
 
-    In the pattern, `*` stands for any text without a slash.
+    Requests are counted from the beginning of the schedule's stage. In the pattern, `*` stands for any text without a
+    slash.
     """
 
     client: str
@@ -43,34 +44,89 @@ class RequestName(NamedTuple):
         return is_alike and _matches(invoke.request.key, self.pattern)
 
 
-def name_requests(invokes: Sequence[Invoke], learned: Collection[str] = ()) -> list[RequestName]:
-    """Return a name for each request of a run. `learned` has the results of `learn_patterns`."""
+class Sent(NamedTuple):
+    """A request of a trial, with the call of the description that has sent it.
+
+    Attributes:
+        step: The step of a schedule to which `function` belongs.
+        writes: The number of writes that the client had begun since the stage began, including the present one.
+        reply: The store's reply, whose status is 0 if the request was not executed.
+    """
+
+    invoke: Invoke
+    function: str
+    step: str
+    writes: int
+    reply: Reply
+
+
+class RequestKind(NamedTuple):
+    """The features that make requests alike for the search: their function, operation, key pattern and condition."""
+
+    function: str
+    operation: str
+    pattern: str
+    is_conditional: bool
+
+    def __str__(self) -> str:
+        return " ".join(filter(None, (self.operation, self.pattern, "(conditional)" * self.is_conditional)))
+
+
+class KeyPatterns(NamedTuple):
+    """What two equal runs have shown about keys.
+
+    Attributes:
+        learned: Patterns for the keys that differed, although they do not look like ids.
+        stable: The shapes of the keys that both runs had. No learned pattern applies to such a key.
+    """
+
+    learned: frozenset[str] = frozenset()
+    stable: frozenset[str] = frozenset()
+
+    def of(self, key: str) -> str:
+        """Return the pattern that stands for a key in every run."""
+        shape = _shape(key)
+        return (
+            shape
+            if shape in self.stable
+            else min((each for each in self.learned if _matches(key, each)), default=shape)
+        )
+
+
+def kind_of(sent: Sent, patterns: KeyPatterns) -> RequestKind:
+    """Return the kind of a request."""
+    request = sent.invoke.request
+    return RequestKind(sent.function, request.operation, patterns.of(request.key), request.is_conditional)
+
+
+def name_requests(invokes: Sequence[Invoke], patterns: KeyPatterns) -> list[RequestName]:
+    """Return a name for each request of a run."""
     names = []
     for count, invoke in enumerate(invokes, 1):
-        key = invoke.request.key
-        pattern = min((each for each in learned if _matches(key, each)), default=_shape(key))
-        name = RequestName(invoke.client, invoke.request.operation, pattern, 0)
+        name = RequestName(invoke.client, invoke.request.operation, patterns.of(invoke.request.key), 0)
         names.append(name._replace(occurrence=sum(map(name.fits, invokes[:count]))))
     return names
 
 
-def learn_patterns(keys: Iterable[str], other_keys: Iterable[str]) -> set[str]:
-    """Return patterns for the keys that differ between two equal runs, although they do not look like ids.
+def learn_patterns(equal_runs: Iterable[tuple[Iterable[str], Iterable[str]]]) -> KeyPatterns:
+    """Return the patterns that follow from the keys of pairs of equal runs.
 
-    For example, "tmp/red-fox" in one run and "tmp/shy-owl" in the other give "tmp/*".
+    For example, "tmp/red-fox" in one run and "tmp/shy-owl" in the other give "tmp/*". So does "tmp/kqzv" in only one
+    run, if the other has "tmp/7f3a".
     """
-    shapes, other_shapes = ({tuple(_shape(key).split("/")) for key in each} for each in (keys, other_keys))
-    learned = set()
-    for shape in shapes - other_shapes:
-        merged = [
-            [own if own == its else "*" for own, its in zip(shape, other, strict=True)]
-            for other in sorted(other_shapes - shapes)
-            if len(other) == len(shape)
-        ]
-        if merged:
-            closest = min(merged, key=lambda segments: segments.count("*"))
-            learned.add("/".join(closest))
-    return learned
+    learned, stable = set[str](), set[str]()
+    for pair in equal_runs:
+        one, other = ({_shape(key) for key in keys} for keys in pair)
+        stable |= one & other
+        for shapes, others in ((one, other), (other, one)):
+            for shape in shapes - others:
+                merged = [each for each in others if _matches(shape, each)] or [
+                    "/".join(a if a == b else "*" for a, b in zip(shape.split("/"), each.split("/"), strict=True))
+                    for each in others - shapes
+                    if each.count("/") == shape.count("/")
+                ]
+                learned.update(sorted(merged, key=lambda each: (each.split("/").count("*"), each))[:1])
+    return KeyPatterns(frozenset(learned), frozenset(stable))
 
 
 def _shape(key: str) -> str:

@@ -6,6 +6,7 @@ decides nothing: it passes each request to a handler (injection.py).
 
 import asyncio
 import socket
+import ssl
 import struct
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -16,7 +17,7 @@ from typing import Final, Literal
 from aiohttp import web
 from msgspec.structs import replace
 
-from checker.bucket.log import BucketLog, Event, Execute, GiveUp, Invoke, Request, Return
+from checker.bucket.log import LIFECYCLE, BucketLog, Event, Execute, GiveUp, Invoke, Request, Return
 from checker.bucket.wire import parse_request
 from tracegen.backends.origin_responses import s3_error
 from tracegen.core.calling import describe
@@ -40,7 +41,7 @@ class Proxy:
     """
 
     def __init__(self, name: str, lane: Lane, clock: RunClock, handle: Callable[["Exchange"], Awaitable[None]]) -> None:
-        self.log = BucketLog(name, dict(lane.etags), [])
+        self.log = BucketLog(name, is_versioned=lane.is_versioned)
         self.invokes: list[Invoke] = []
         self.store_us = 0
         self.failure: HarnessError | None = None
@@ -51,12 +52,12 @@ class Proxy:
         self._listeners: dict[str, tuple[asyncio.Server, web.Server]] = {}
         self._handlers: set[asyncio.Future[None]] = set()
 
-    async def listen(self, client: str) -> str:
-        """Open a port for a client, and return its URL."""
+    async def listen(self, client: str, tls: ssl.SSLContext | None = None) -> str:
+        """Open a port for a client, and return its URL. With `tls`, the port serves HTTPS."""
         server = web.Server(partial(self._serve, client), access_log=None, auto_decompress=False)
-        listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
+        listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0, ssl=tls)
         self._listeners[client] = listener, server
-        return f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+        return f"{'https' if tls else 'http'}://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
 
     async def drain(self) -> None:
         """Close all ports, and wait until the requests that have arrived are handled."""
@@ -83,6 +84,22 @@ class Proxy:
             self.store_us += self._clock.now_us() - start_us
         return response
 
+    async def abort_upload(self, request: Request, fault: str) -> bool:
+        """Abort the upload of a request as a lifecycle rule does, log that, and return whether the store has agreed."""
+        message = Message("DELETE", request.key, {"uploadId": request.upload})
+        invoke = self._invoke(LIFECYCLE, message)
+        async with self._one_at_a_time:
+            reply = reply_of(invoke.request, await self._lane.execute(message))
+            self.record(Execute(invoke.call, reply, fault=fault))
+        self.record(Return(invoke.call, reply))
+        return reply.is_ok
+
+    def _invoke(self, client: str, message: Message) -> Invoke:
+        invoke = Invoke(len(self.invokes) + 1, client, parse_request(*message), time_us=self._clock.now_us())
+        self.log.events.append(invoke)
+        self.invokes.append(invoke)
+        return invoke
+
     async def _serve(self, client: str, http: web.BaseRequest) -> web.StreamResponse:
         try:
             if http.headers.get("expect", "").lower() == "100-continue":
@@ -102,9 +119,7 @@ class Proxy:
         try:
             if len(self.invokes) >= REQUESTS_MAX:
                 raise HarnessError(f"the application sent over {REQUESTS_MAX:,} requests in '{self.log.name}'")
-            invoke = Invoke(len(self.invokes) + 1, client, parse_request(*message))
-            self.invokes.append(invoke)
-            self.record(invoke)
+            invoke = self._invoke(client, message)
             await self._handle(Exchange(invoke.call, client, invoke.request, message, self, http, stream))
         except Exception as error:  # aiohttp would answer 500, which the log would not show
             known = error if isinstance(error, HarnessError) else HarnessError(f"the proxy raised {describe(error)}")
@@ -140,7 +155,7 @@ class Exchange:
         return fault
 
     async def respond(self, response: Response, *, is_error: bool = False) -> None:
-        """Send a response. If `is_error` is true, the response leaves the request's outcome unknown."""
+        """Send a response. If `is_error` is true, the response is an injected error, and not the store's."""
         if not self.is_connected:
             self.disconnect("timeout")
             return

@@ -12,9 +12,10 @@ from checker.progress import Notify
 from checker.verdict import Verdict
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
-from tracegen.core.workload import Suite
+from tracegen.core.workload import RunContext, Suite, Workload
 from tracegen.runner.run import run
 from tracegen.systems.application.clients import Application
+from tracegen.systems.application.pool import TrialPool
 from tracegen.systems.application.search import Search, SearchResults, SearchSettings
 from tracegen.systems.application.verdict import SCHEDULES_FILE, schedule_records, search_verdict
 from tracegen.systems.loading import default_scenario
@@ -52,10 +53,13 @@ async def run_application(
     scenario = replace(
         default_scenario(store, (), 0.0, 0.0, workload="app"),
         name=description.name,
+        seed=settings.selection.seed,
         description="A search through the faults that S3 may cause at the application's requests.",
     )
     with TemporaryDirectory(prefix="tracegen-trials-", ignore_cleanup_errors=True) as directory:
-        suite = Suite(
-            lambda context: [Search(application, settings, running_target, Path(directory), context, results)], [check]
-        )
-        return await run(store, scenario, run_paths, suite=suite, notify=notify)
+
+        def workloads(context: RunContext) -> list[Workload]:
+            pool = TrialPool(application, settings.jobs, running_target, Path(directory), context.recorder, results)
+            return [Search(pool, settings, results, context.notify)]
+
+        return await run(store, scenario, run_paths, suite=Suite(workloads, [check]), notify=notify)

@@ -1,9 +1,10 @@
 """A schedule: what one client does, and which faults its requests meet. No I/O.
 
-The text form, which `--replay` takes, has the subject and then each injection:
+The text form, which `--replay` takes, has the stage and then each injection:
 
     write; applied-500 at writer:PutObject:log/*.json:1 with write+compact
     compact; late at writer:DeleteObject:lock:1 with write after rival:PutObject:lock:1
+    write after 9 own writes; hold at writer:PutObject:head:1 with write
 """
 
 import re
@@ -11,22 +12,63 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
+from checker.scope import counted
 from tracegen.core.errors import HarnessError
 from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.naming import RequestName
 
 WRITE: Final = "write"
 READ: Final = "read"
+REMOVE: Final = "remove"
+SET_UP: Final = "set_up"
 WRITER: Final = "writer"
 READER: Final = "reader"
 RIVAL: Final = "rival"
 Steps = tuple[str, ...]
-"""The things that a client does in turn. Each is `WRITE`, `READ`, or the name of a maintenance task."""
+"""The things that a client does in turn. Each is `WRITE`, `READ`, `REMOVE`, `SET_UP` or a maintenance task."""
+EARLIER_WRITES: Final = 2
+"""The usual number of writes before a schedule's faults, so that there is something to lose and to compact."""
 Part = tuple[int, str]
 """A removable part of a schedule: an injection's index, and a step of its window or "" for the injection itself."""
 
 _NAME: Final = r"\w+:\w+:[^\s:]*:[1-9]\d{0,8}"
+_STAGE: Final = re.compile(r"(\S+)(?: after (\d{1,4}) (own )?writes?( and maintenance)?)?")
 _INJECTION: Final = re.compile(rf"(\S+) at ({_NAME})(?: with (\S+))?(?: after ({_NAME}))?")
+
+
+class Stage(NamedTuple):
+    """A point in the application's life, and the steps that the client under test, the *subject*, takes there.
+
+    Attributes:
+        earlier_writes: The number of writes between the set-up and the steps. They meet no faults.
+        is_own: Whether the subject itself makes the earlier writes, so that it may remember something of them.
+        is_maintained: Whether the maintenance runs after the earlier writes.
+    """
+
+    steps: Steps
+    earlier_writes: int = EARLIER_WRITES
+    is_own: bool = False
+    is_maintained: bool = False
+
+    def __str__(self) -> str:
+        is_usual = self in (CREATION, Stage(self.steps))
+        earlier = f" after {self.earlier_writes} {'own ' * self.is_own}writes{' and maintenance' * self.is_maintained}"
+        return "+".join(self.steps) + ("" if is_usual else earlier)
+
+    @property
+    def client(self) -> str:
+        """The name of the subject."""
+        return READER if self.steps == (READ,) else WRITER
+
+    def in_words(self) -> str:
+        """Return the stage as a sentence for a report."""
+        work = counted(self.earlier_writes, "write") + " and the maintenance" * self.is_maintained
+        earlier = f"After {work} by {'itself' if self.is_own else 'another client'}"
+        start = "In an empty bucket" if self == CREATION else earlier if self.earlier_writes else "Before any write"
+        return f"{start}, the {self.client} {_verbs(self.steps)}."
+
+
+CREATION: Final = Stage((SET_UP,), 0)
 
 
 class Injection(NamedTuple):
@@ -52,7 +94,7 @@ class Injection(NamedTuple):
         fault = FAULTS[self.fault]
         text = f"The {_request_words(self.request)} {fault.words}."
         if self.window:
-            text += f" {'Then' if fault.effect in ('kill', 'late') else 'Meanwhile'} a rival {_verbs(self.window)}."
+            text += f" {'Then' if fault.ends_subject else 'Meanwhile'} a rival {_verbs(self.window)}."
         if fault.effect == "hold" and self.request.client == RIVAL:
             text += " Meanwhile the first client continues."
         if fault.effect == "late":
@@ -62,22 +104,17 @@ class Injection(NamedTuple):
 
 
 class Schedule(NamedTuple):
-    """The steps of the client under test, which are called the subject, and the faults to inject meanwhile."""
+    """A stage, and the faults to inject while its subject takes its steps."""
 
-    subject: Steps
+    stage: Stage
     injections: tuple[Injection, ...] = ()
 
     def __str__(self) -> str:
-        return "; ".join(["+".join(self.subject), *map(str, self.injections)])
-
-    @property
-    def client(self) -> str:
-        """The name of the client that executes the subject."""
-        return READER if self.subject == (READ,) else WRITER
+        return "; ".join(map(str, [self.stage, *self.injections]))
 
     def in_words(self) -> list[str]:
-        """Return a text for the subject, and one for each injection."""
-        return [f"The {self.client} {_verbs(self.subject)}.", *(each.in_words() for each in self.injections)]
+        """Return a text for the stage, and one for each injection."""
+        return [self.stage.in_words(), *(each.in_words() for each in self.injections)]
 
     def parts(self) -> list[Part]:
         """Return the parts that shrinking may remove."""
@@ -92,12 +129,12 @@ class Schedule(NamedTuple):
                 kept.append(each._replace(window=window))
             elif window:
                 kept.append(Injection(each.request, "hold", window))
-        return Schedule(self.subject, tuple(kept))
+        return Schedule(self.stage, tuple(kept))
 
 
 def parse_schedule(text: str) -> Schedule:
     """Return the schedule with this text form. Raises HarnessError if the text is malformed."""
-    subject, *others = (" ".join(part.split()) for part in text.split(";"))
+    stage, *others = (" ".join(part.split()) for part in text.split(";"))
     injections = []
     for part in others:
         found = _INJECTION.fullmatch(part)
@@ -110,7 +147,16 @@ def parse_schedule(text: str) -> Schedule:
             raise HarnessError(f"the schedule has the fault {fault!r}; use one of {', '.join(FAULTS)}")
         steps = tuple(window.split("+")) if window else ()
         injections.append(Injection(_parse_name(request), fault, steps, _parse_name(after) if after else None))
-    return Schedule(tuple(subject.split("+")), tuple(injections))
+    return Schedule(_parse_stage(stage), tuple(injections))
+
+
+def _parse_stage(text: str) -> Stage:
+    if text == SET_UP:
+        return CREATION
+    if not (found := _STAGE.fullmatch(text)) or SET_UP in found[1].split("+"):
+        form = "STEP+STEP [after N [own] writes [and maintenance]]"
+        raise HarnessError(f"the schedule has the stage {text!r}; use {SET_UP}, or {form}")
+    return Stage(tuple(found[1].split("+")), int(found[2] or EARLIER_WRITES), bool(found[3]), bool(found[4]))
 
 
 def _parse_name(text: str) -> RequestName:
@@ -125,4 +171,5 @@ def _request_words(name: RequestName) -> str:
 
 
 def _verbs(steps: Steps) -> str:
-    return ", then ".join(f"{step}s" if step in (WRITE, READ) else f"runs {step}" for step in steps)
+    verbs = {WRITE: "writes", READ: "reads", REMOVE: "removes a value"}
+    return ", then ".join(verbs.get(step, f"runs {step}") for step in steps)

@@ -7,14 +7,20 @@ from typing import Final
 
 from checker.bucket.finding import explain
 from checker.bucket.replay import s3_check
+from checker.known import HIDES_OTHERS
+from checker.schedule_coverage import CoverageRow, ScheduleCoverage, Tally
 from checker.scope import Detail, counted
-from checker.verdict import Anomaly, Check, Verdict, run_check
+from checker.verdict import Anomaly, Check, KnownAnomalies, Verdict, run_check
+from tracegen.core.errors import redacted
 from tracegen.systems.application.checks import operations_of
 from tracegen.systems.application.description import Description
 from tracegen.systems.application.faults import FAULTS
-from tracegen.systems.application.schedule import Schedule
-from tracegen.systems.application.search import ATTEMPTS, Finding, SearchResults, SearchSettings
-from tracegen.systems.application.trial import INITIAL_WRITER, SET_UP, Trial
+from tracegen.systems.application.findings import ATTEMPTS, Finding
+from tracegen.systems.application.naming import RequestKind
+from tracegen.systems.application.planning import Plan, Shard
+from tracegen.systems.application.schedule import CREATION, Schedule, Stage
+from tracegen.systems.application.search import SearchResults, SearchSettings
+from tracegen.systems.application.trial import Trial
 
 SCHEDULES_FILE: Final = "schedules.ndjson"
 REASONS_MAX: Final = 3
@@ -25,56 +31,83 @@ def search_verdict(
 ) -> Verdict:
     """Return the verdict on a search. `command` has the words that precede `--replay` in a finding's command."""
     replayed = [each for each in results.trials if each.number in results.replayed]
-    reasons = results.unconfirmed[:REASONS_MAX]
-    if not any(each.has_fired and each.schedule.injections for each in results.searched):
-        advice = "check the requests that --replay names" if settings.replay else "allow more --minutes or --faults"
-        reasons.append(f"no schedule's faults took effect; {advice}")
+    coverage = _coverage(results, settings) if results.plan else ScheduleCoverage(is_replay=bool(settings.replay))
     return Verdict(
         checks=[
             *_application_checks(results, description, command),
             s3_check([each.log for each in replayed], [results.replayed[each.number] for each in replayed]),
-            run_check((), reasons),
+            run_check((), _reasons(results, settings, coverage)),
         ],
-        about={"application": description.version or description.name},
-        notes=[*_coverage(results, settings), Detail(f"time per schedule: {_times(results)}")],
+        about={"application": description.version or description.name}
+        | ({"seed": str(coverage.seed)} if results.plan else {}),
+        notes=[*_limits(results, description, settings), *map(Detail, _times(results))],
         scope=results.scope,
+        coverage=coverage,
     )
 
 
 def schedule_records(results: SearchResults) -> Iterator[dict[str, object]]:
     """Yield the lines of `SCHEDULES_FILE`: one for each trial, and then one for each single fault that is untried."""
+    first_pass = set(results.plan.first_pass if results.plan else ())
     for each in results.trials:
         yield {
             "trial": each.number,
             "schedule": str(each.schedule),
-            "covered": each.has_fired,
+            "first_pass": each.schedule in first_pass,
+            "covered": each.is_covered,
             "rival_blocked": each.was_rival_blocked,
-            "anomalies": sorted({name for check in results.checks[each.number] for name in check.anomaly_counts}),
+            "failed_calls": [record.call.function for record in each.under_faults if not record.is_ok],
+            "anomalies": sorted({anomaly.name for _, anomaly in results.anomalies(each)}),
             "application_us": each.application_us,
             "store_us": each.store_us,
             "harness_us": _harness_us(each),
         }
-    yield from ({"schedule": str(each), "covered": False} for each in _untried(results))
+    for schedule in _untried(results):
+        yield {"schedule": str(schedule), "first_pass": schedule in first_pass, "covered": False}
+
+
+def _reasons(results: SearchResults, settings: SearchSettings, coverage: ScheduleCoverage) -> Iterator[str]:
+    """Yield each reason why the search cannot be accepted, even without a finding."""
+    yield from results.findings.unconfirmed[:REASONS_MAX]
+    if results.survey_failure:
+        yield results.survey_failure
+    if coverage.first_pass_left and not results.findings.confirmed:
+        left = counted(coverage.first_pass_left, "schedule")
+        yield f"the first pass has {left} left, because {results.ending}; raise that limit, or use more shards"
+    elif not any(each.is_covered and each.schedule.injections for each in results.searched):
+        advice = "allow more --minutes or --faults" + (", or use fewer shards" if coverage.shard else "")
+        advice = "check the requests that --replay names" if settings.replay else advice
+        yield f"no schedule's faults took effect with a result that could be checked; {advice}"
 
 
 def _application_checks(results: SearchResults, description: Description, command: Sequence[str]) -> Iterator[Check]:
-    by_name = defaultdict[str, list[tuple[Trial, Check]]](list)
+    findings, by_name = results.findings, defaultdict[str, list[tuple[Trial, Check]]](list)
     for trial in results.trials:
         for check in results.checks[trial.number]:
             by_name[check.name].append((trial, check))
+    known_names = {anomaly.name for matches in findings.known.values() for _, anomaly in matches}
     for name, own in by_name.items():
-        anomalies = [_explained(each, description, command) for each in results.findings if each.check.name == name]
-        reasons = {reason: f"in '{trial.schedule}': {reason}" for trial, check in own for reason in check.reasons}
-        if not anomalies and (failed := next((trial for trial, check in own if check.anomalies), None)):
+        anomalies = [_explained(each, description, command) for each in findings.confirmed if each.check.name == name]
+        intact = [(trial, check) for trial, check in own if not results.anomalies(trial)]
+        reasons = {reason: f"in '{trial.schedule}': {reason}" for trial, check in intact for reason in check.reasons}
+        failed = next((trial for trial, check in own if check.anomaly_counts.keys() - known_names), None)
+        if failed and not anomalies:
             reasons[""] = f"'{failed.schedule}' failed the check '{name}', which is not a confirmed finding of its own"
+        known = [
+            KnownAnomalies(entry.identity, entry.reason, len(matches), 0, matches[0][1])
+            for entry, matches in findings.known.items()
+            if matches[0][0] == name
+        ]
+        notes = [note for _, check in own for note in check.notes if note not in check.details]
         yield Check(
             name,
             anomalies,
             list(reasons.values())[:REASONS_MAX],
             promise=own[0][1].promise,
             observations=sum(check.observations for _, check in own),
-            notes=list(dict.fromkeys(note for _, check in own for note in check.notes if note not in check.details)),
+            notes=list(dict.fromkeys(notes + ([HIDES_OTHERS] if known else []))),
             model=own[0][1].model,
+            known=known,
         )
 
 
@@ -83,7 +116,9 @@ def _explained(finding: Finding, description: Description, command: Sequence[str
     return explain(
         finding.anomaly,
         trial.log,
-        [each for each in operations_of(trial, description.model) if each.client not in (SET_UP, INITIAL_WRITER)],
+        operations_of(trial, description.model),
+        start_us=trial.stage_us or 0,
+        outputs={client: redacted(text, description.declared.options) for client, text in trial.outputs.items()},
         promise=finding.check.promise,
         schedule=trial.schedule.in_words(),
         reproduced=finding.reproduced,
@@ -92,42 +127,90 @@ def _explained(finding: Finding, description: Description, command: Sequence[str
     )
 
 
-def _coverage(results: SearchResults, settings: SearchSettings) -> Iterator[str]:
-    plan, fired = results.plan, {each.schedule for each in results.trials if each.has_fired}
-    if stuck := [each for each in results.searched if each.stuck_calls]:
-        yield (
-            f"in {counted(len(stuck), 'schedule')}, a call did not end in time and was killed, such as "
-            f"`{stuck[0].stuck_calls[0]}` in '{stuck[0].schedule}'"
-        )
-    if plan is None:
-        yield "only the schedule of --replay was tried"
-        return
-    singles, pairs = len(fired.intersection(plan.singles)), sum(len(each.injections) > 1 for each in fired)
-    yield (
-        f"the search covered {singles:,} of {len(plan.singles):,} schedules with one fault, and "
-        f"{pairs:,} with two; {SCHEDULES_FILE} lists them"
+def _coverage(results: SearchResults, settings: SearchSettings) -> ScheduleCoverage:
+    plan, selection = results.plan, settings.selection
+    assert plan is not None
+    tried = {each.schedule for each in results.trials}
+    covered = {each.schedule for each in results.trials if each.is_covered}
+    failed = {each.schedule for each in results.trials if results.anomalies(each)}
+
+    def tally(schedules: Iterable[Schedule]) -> Tally:
+        planned = set(schedules)
+        return Tally(len(planned), len(planned & tried), len(planned & covered), len(planned & failed))
+
+    return ScheduleCoverage(
+        seed=selection.seed,
+        shard="" if selection.shard == Shard() else str(selection.shard),
+        first_pass=tally(plan.first_pass),
+        first_pass_excluded=plan.first_pass_excluded,
+        first_pass_s=results.first_pass_s and round(results.first_pass_s, 1),
+        singles=tally(plan.singles),
+        pairs_covered=sum(len(each.injections) > 1 for each in covered),
+        rows=tuple(
+            CoverageRow(str(stage), kind.function, str(kind), {fault: tally(own) for fault, own in cells.items()})
+            for (stage, kind), cells in _table(plan).items()
+        ),
     )
+
+
+def _table(plan: Plan) -> dict[tuple[Stage, RequestKind], dict[str, list[Schedule]]]:
+    """Return the schedules with one fault by their stage and kind of request, and then by their fault."""
+    table: dict[tuple[Stage, RequestKind], dict[str, list[Schedule]]] = {row: {} for row in plan.kinds}
+    for schedule, kind in plan.singles.items():
+        table[schedule.stage, kind].setdefault(schedule.injections[0].fault, []).append(schedule)
+    return table
+
+
+def _limits(results: SearchResults, description: Description, settings: SearchSettings) -> Iterator[str]:
+    plan, selection, declared = results.plan, settings.selection, description.declared
+    if unchecked := sum(not each.is_checked for each in results.searched):
+        yield f"in {counted(unchecked, 'schedule')}, `set_up` failed and could not be repeated, so nothing was checked"
+    if killed := sum(each.has_killed_waiter for each in results.searched):
+        yield f"in {counted(killed, 'schedule')}, a blocked client was killed, so that `recover` could run"
+    if plan is None:
+        return
+    if unreached := ", ".join(f"{kind} in `{kind.function}`" for kind in plan.unreached):
+        yield f"these requests of the survey met no faults, because no stage has sent them again: {unreached}"
     if results.ending:
         untried = _untried(results)
         left = f"{counted(len(untried), 'schedule')} with one fault" if untried else "further pairs of faults"
-        yield f"not tried, because {results.ending}: {left}"
+        yield f"not tried, because {results.ending}: {left}; {SCHEDULES_FILE} lists all schedules"
     if results.never_times_out:
         yield "applied-timeout is not covered, because a client was still waiting after the description's `timeout_s`"
-    if unfired := [each.schedule for each in results.searched if not each.has_fired]:
+    fired = {each.schedule for each in results.searched if each.has_fired}
+    if unfired := {each.schedule: None for each in results.searched if each.schedule not in fired}:
         yield f"not covered, because the request did not come or did not allow the fault: {_by_fault(unfired)}"
     planned = {each.injections[0].fault for each in plan.singles}
-    if impossible := [name for name in settings.faults if name not in planned]:
+    tried = {each.fault for trial in results.searched for each in trial.schedule.injections}
+    if untried_faults := [name for name in selection.faults if name in planned - tried]:
+        yield f"no schedule with these faults was tried: {', '.join(untried_faults)}"
+    if impossible := [name for name in selection.faults if name not in plan.possible_faults | planned]:
         yield f"the application sent no request at which these faults are possible: {', '.join(impossible)}"
-    excluded = [name for name in FAULTS if name not in settings.faults] + ([] if settings.has_pairs else ["pairs"])
+    excluded = [name for name in FAULTS if name not in selection.faults] + ([] if selection.has_pairs else ["pairs"])
     if excluded:
         yield f"left out on request: {', '.join(excluded)}"
     if plan.equivalent:
         yield f"left out, because only independent requests change their order: {counted(plan.equivalent, 'schedule')}"
     if blocked := sum(each.was_rival_blocked for each in results.searched):
         yield f"in {counted(blocked, 'schedule')}, the rival was blocked or slow, and did not end within its window"
-    if results.similar:
-        yield f"{counted(results.similar, 'further schedule')} showed a reported anomaly at the same request"
-    yield "a schedule has at most two faults and one rival, which never reads; the set-up and the views meet no faults"
+    if outlasted := sum(map(_has_outlasted_fault, results.searched)):
+        yield f"in {counted(outlasted, 'schedule')} with a lasting fault, no call failed"
+    if results.findings.similar:
+        yield f"{counted(results.findings.similar, 'further schedule')} showed a reported anomaly at the same request"
+    for entry in settings.known:
+        if entry not in results.findings.known:
+            yield f"none of the schedules that were tried matched the known finding {entry.identity}"
+    if declared.single_writer:
+        yield "no two clients wrote at the same time, because the description sets `single_writer`"
+    elif any(stage == CREATION for stage, _ in plan.kinds) and not declared.concurrent_set_up:
+        yield "`set_up` met no rival, because the description does not set `concurrent_set_up`"
+    yield f"a kind of request that first occurs after {declared.survey_writes} writes (`survey_writes`) meets no faults"
+    yield "a schedule has at most two faults and one rival, which never reads; the views meet no faults"
+
+
+def _has_outlasted_fault(trial: Trial) -> bool:
+    is_lasting = any(FAULTS[each.fault].lasts_for for each in trial.schedule.injections)
+    return is_lasting and trial.has_fired and all(each.is_ok for each in trial.under_faults)
 
 
 def _untried(results: SearchResults) -> list[Schedule]:
@@ -144,11 +227,14 @@ def _harness_us(trial: Trial) -> int:
     return trial.total_us - trial.application_us - trial.store_us
 
 
-def _times(results: SearchResults) -> str:
+def _times(results: SearchResults) -> Iterator[str]:
+    if results.first_pass_s is not None:
+        yield f"the first pass ended {results.first_pass_s:,.0f} s after the first set-up began"
     totals_us = {
         "application": sum(each.application_us for each in results.trials),
         "store": sum(each.store_us for each in results.trials),
         "harness": sum(map(_harness_us, results.trials)),
         "TLC": results.tlc_s * 1e6,
     }
-    return " + ".join(f"{us / 1e3 / len(results.trials):,.0f} ms {name}" for name, us in totals_us.items())
+    parts = (f"{us / 1e3 / len(results.trials):,.0f} ms {name}" for name, us in totals_us.items())
+    yield f"time per schedule: {' + '.join(parts)}"

@@ -22,7 +22,7 @@ s3 = boto3.client("s3")
 
 
 def set_up(bucket: str) -> None:
-    """Create the empty state. This runs once, without faults."""
+    """Create the empty state. This runs at the beginning of every schedule."""
     s3.put_object(Bucket=bucket, Key="values", Body="[]")
 
 
@@ -39,5 +39,6 @@ def read(bucket: str) -> list[int]:
 
 # maintenance = [compact]  # functions of the bucket that must not change the state
 # views = [read_by_index]  # functions of the bucket that must agree with `read`
+# single_writer = True  # if your manual allows only one writer at a time
 
 # If your manual prescribes a procedure after a crash, such as removing a lock, define it as `recover(bucket)`.

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from checker.history.model import check_history
-from checker.operations import History
+from checker.operations import History, Outcome
 from tracegen.core.errors import HarnessError
 from tracegen.systems.application.clients import Bucket, open_application
 from tracegen.systems.application.dependencies import read_dependencies
@@ -53,6 +53,8 @@ def replies(folder: Path, text: str, *functions: str, **options: str) -> list[Re
         (TOML + 'read = "no-such-program"', "no-such-program: command not found"),
         (TOML + 'read = "echo {{ valu }}"', "'valu' is undefined"),
         (TOML + 'read = "echo done"', "does not fit the model set"),
+        ('model = "register"\nwrite = "true"\nread = "true"\nremove = "true"', "only the model set has removals"),
+        (PYTHON + "concurrent_set_up = True", "there is no `set_up`"),
         (PYTHON + "def", "SyntaxError"),
         (PYTHON + "os._exit(0)", "cannot be loaded"),
         (PYTHON + "import no_such_module", "app.py:4: ModuleNotFoundError"),
@@ -98,10 +100,27 @@ def test_a_client_sees_the_files_of_the_set_up_but_not_of_other_clients(tmp_path
     assert replies(tmp_path, text, "set_up", "add", "read")[2].result == [7, 7]
 
 
+def test_clients_share_one_directory(tmp_path: Path) -> None:
+    text = 'add = "echo {{ value }} >> {{ shared }}/values"\nread = "cat $SHARED_DIR/values"'
+    assert replies(tmp_path, text, "add", "add", "read")[2].result == [0, 1]
+
+
 def test_top_level_code_sees_the_clients_endpoint_and_options(tmp_path: Path) -> None:
     text = "options = {'n': '0'}\nseen = os.environ['AWS_ENDPOINT_URL'][-1], options['n']\n"
     text += "async def read(bucket): return [int(each) for each in seen]"
     assert [each.result for each in replies(tmp_path, PYTHON + text, "read", "read", n="5")] == [[0, 5], [1, 5]]
+
+
+def test_the_async_calls_of_a_client_share_one_event_loop(tmp_path: Path) -> None:
+    text = "import asyncio\nloops = set()\nasync def read(bucket):\n"
+    text += " loops.add(asyncio.get_running_loop())\n return [len(loops)]"
+
+    async def run() -> list[object]:
+        async with open_application(write(tmp_path, PYTHON + text)) as application:
+            client = await application.client("reader", BUCKET, tmp_path / "reader")
+            return [(await client.call("read")).result for _ in range(2)]
+
+    assert asyncio.run(run()) == [[1], [1]]
 
 
 def test_an_unknown_option_is_refused(tmp_path: Path) -> None:
@@ -177,6 +196,29 @@ def status(name: str, *calls: tuple[Call, object]) -> str:
 def test_each_model_notices_a_lost_write(name: str, complete: object, lost: object) -> None:
     writes = [(call, None) for call in (*MODELS[name].write(1), *MODELS[name].write(2), Call("compact"))]
     assert [status(name, *writes, (Call("read"), state)) for state in (complete, lost)] == ["accepted", "refused"]
+
+
+@pytest.mark.parametrize(
+    ("outcome", "reads", "anomalies"),
+    [
+        ("ok", [[2], [2]], []),
+        ("ok", [[1, 2]], ["lost-removal"]),
+        ("ok", [[]], ["lost-write"]),
+        ("unknown", [[1, 2], [2]], []),
+        ("unknown", [[2], [1, 2]], ["lost-removal"]),
+        ("failed", [[1, 2]], []),
+        ("failed", [[2]], ["lost-write"]),
+        ("failed", [[1, 1, 2]], ["duplicate"]),
+    ],
+)
+def test_a_removal_takes_effect_for_good_or_never(
+    outcome: Outcome, reads: list[list[int]], anomalies: list[str]
+) -> None:
+    model = MODELS["set"]
+    calls = [(Call("add", 1), Reply("ok")), (Call("add", 2), Reply("ok")), (Call("remove", 1), Reply(outcome))]
+    calls += [(Call("read"), Reply("ok", each)) for each in reads]
+    records = (model.operation(n, "c", call, reply, 2 * n, 2 * n + 1) for n, (call, reply) in enumerate(calls))
+    assert list(check_history(model.checker, History(list(filter(None, records)))).anomaly_counts) == anomalies
 
 
 @pytest.mark.parametrize(("between", "expected"), [("release", "accepted"), ("recover", "accepted"), ("gc", "refused")])
