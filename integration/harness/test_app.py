@@ -37,7 +37,7 @@ def search(description: Path, runs: Path, **arguments: Any) -> Verdict:
 
 @pytest.mark.gate
 def test_a_finding_is_shrunk_and_its_command_replays_it_at_another_store(tmp_path: Path, moto: Moto) -> None:
-    [anomaly] = search(TOY, tmp_path, options={"bug": "no-condition"}, faults=["applied-500"], jobs=1).anomalies
+    [anomaly] = search(TOY, tmp_path, options={"bug": "no-condition"}, faults=["hold"], jobs=1).anomalies
     assert anomaly.finding is not None
     words = shlex.split(anomaly.finding.replay)
     assert words[-1] == "write; hold at writer:PutObject:head:1 with write"
@@ -52,7 +52,9 @@ def test_an_application_is_not_blamed_for_a_store_that_ignores_conditions(tmp_pa
         request.pop("HTTP_IF_MATCH", None)
 
     moto.trouble = ignore_condition
-    verdict = search(TOY, tmp_path, endpoint=moto.url, keys=KEYS, faults=["hold"], schedules=1)
+    verdict = search(
+        TOY, tmp_path, endpoint=moto.url, keys=KEYS, replay="write; hold at writer:PutObject:head:1 with write"
+    )
     assert verdict.status == "unchecked"
     assert any("TLC did not accept" in reason for reason in verdict.check("run").reasons)
 
