@@ -19,7 +19,7 @@ MAINTENANCE: Final = "maintenance"
 PROGRESS: Final = "progress"
 VIEWS: Final = "views"
 LIVENESS: Final = (READABLE, NEXT_WRITER, MAINTENANCE, PROGRESS)
-"""The checks that a mere error or delay fails, which the machine may have caused."""
+"""The checks that fail on an error or a delay. A busy machine can cause either, so one failure is no finding."""
 _ENDS: Final = "Every call ends once the faults have ended."
 _PROCEEDS: Final = "The next writer can proceed, at the latest after the description's `lease_s`."
 _MAINTAINS: Final = "The maintenance can run again, at the latest after the description's `lease_s`."

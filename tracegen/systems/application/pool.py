@@ -35,11 +35,11 @@ USE_THE_BUCKET: Final = (
     "the application must use the endpoint in AWS_ENDPOINT_URL, and the bucket whose name it is given"
 )
 PREPARATIONS_MAX: Final = 3
-"""The number of times that a trial is begun, if a call fails before its stage."""
+"""The maximum number of attempts at a trial whose set-up or earlier writes fail, although they meet no faults."""
 SLEEPING_PER_JOB: Final = 2
-"""The number of trials that may wait for time to pass, for each one that may use the processor."""
+"""The number of additional trials for each job that may run while others wait for a lease, a retry or a lock."""
 REPLAY_EVENTS: Final = 40_000
-"""The number of events from which on no further log is added to one run of TLC, so that the run ends in time."""
+"""The approximate number of events that one run of TLC checks. A larger batch could exceed TLC's timeout."""
 
 
 @dataclass

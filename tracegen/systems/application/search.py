@@ -32,7 +32,7 @@ from tracegen.systems.application.trial import Trial
 PROTOCOL_BATCH: Final = 100
 """The number of trials after which TLC checks their logs against the application's own specification."""
 WAKE_S: Final = 0.5
-"""The interval at which the search looks whether a sleeping trial has made room for another."""
+"""The interval at which the search checks whether it may start another trial."""
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,7 @@ class Search(Workload):
         self._is_done = False
 
     async def set_up(self) -> None:
-        """Run the application without faults, and plan the search. Raises HarnessError unless the application works."""
+        """Run the application without faults, and plan the search. Raises HarnessError if a usual stage fails."""
         results, self._start_s = self._results, time.monotonic()
         self._notify("running without faults")
         if replay := self._settings.replay:

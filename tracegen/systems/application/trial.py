@@ -162,7 +162,7 @@ class TrialRunner:
 
     @property
     def sleeping(self) -> int:
-        """The number of running trials that only wait for time to pass, and so leave the processor to others."""
+        """The number of trials that use no processor time, because they wait for a lease, a retry or a lock."""
         return sum(each.is_sleeping for each in self._executions)
 
     async def run(self, schedule: Schedule, lane: Lane, *, is_isolated: bool = False) -> Trial:
@@ -431,7 +431,10 @@ class _Execution:
             await self._call_all(RIVAL, calls)
 
     async def _inspect(self, client: str) -> bool:
-        """Read the state and its views, and return false if that fails. Before any write, there is nothing to read."""
+        """Call `read` and the views in a new client, and return false if one of them fails.
+
+        Nothing is called until a write has been acknowledged, because the state may not exist before that.
+        """
         writes = (each for each in self.trial.calls if each.call.function == self._model.write_function)
         if not (self._model.has_read and any(each.is_ok for each in writes)):
             return True
