@@ -106,7 +106,10 @@ class Cache(Job):
                 return await self._lookups.after_miss(call)
             case calls.HasPages():
                 return await self.store.has_pages(call.key.origin_id, call.key.key)
-            case calls.ReadPage() | calls.TakeNote() | calls.FindDoubts() | calls.Publish() | calls.Suspect():
+            case calls.Refresh():
+                await self._lookups.refresh_here(call)
+                return None
+            case _ if isinstance(call, calls.ReplicaCall):
                 return await self._respond_as_replica(call)
             case _:
                 return await self._respond_about_pages(call)
@@ -130,9 +133,7 @@ class Cache(Job):
         is_ours = self.pages.nodes_for(body, 0)[0] == self._calls.node_id
         return replace(found, body=await self._blocks.small_body(body)) if is_ours else found
 
-    async def _respond_as_replica(
-        self, call: calls.ReadPage | calls.TakeNote | calls.FindDoubts | calls.Publish | calls.Suspect
-    ) -> object:
+    async def _respond_as_replica(self, call: calls.ReplicaCall) -> object:
         match call:
             case calls.ReadPage():
                 return await self.replica.scan(call)
@@ -142,6 +143,8 @@ class Cache(Job):
                 return await self.replica.doubts(call)
             case calls.Publish():
                 return await self.replica.publish(call)
+            case calls.AbandonWrite():
+                await self.replica.abandon_write(call)
             case calls.Suspect():
                 await self.replica.suspect(call)
         return None

@@ -14,14 +14,19 @@ few nodes are the replicas of the index, and a miss, a list and a write all take
               the others keep only what the response does not contradict; in both cases, raise the generation
 
 Only then does the client get its response. A later request uses the index only where a majority of the replicas agree.
+
+No client sees the response to a *background* request, so that response need not remove anything. A replica ignores it
+for the keys that have changed or are being written, as if the call had been lost. It thus never makes a key unknown.
 """
 
 import math
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from email.utils import format_datetime
 from enum import IntEnum
-from functools import lru_cache
+from functools import lru_cache, reduce
 from itertools import pairwise, takewhile
 from typing import Final, Literal
 
@@ -68,6 +73,14 @@ class Note(msgspec.Struct, frozen=True, array_like=True, gc=False):
     wall_ms: int
 
 
+class Presumed(IntEnum):
+    """The part of a description that the origin has not confirmed. Clients see such a part only in an outage."""
+
+    NOTHING = 0
+    HEADERS = 1
+    TIME_AND_HEADERS = 2
+
+
 class Description(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The metadata that an origin has returned for a key.
 
@@ -76,6 +89,8 @@ class Description(msgspec.Struct, frozen=True, array_like=True, gc=False):
         labels: The storage class, the kind of checksum and the state of a restore, as in `Summary.labels`.
         headers: All other metadata, or None if it is unknown, as for an object that has only been listed.
         is_partial: Whether the headers come from the response to a range request, which lacks the object's checksum.
+        presumed: The unconfirmed part. It is taken from the PUT that wrote the object, or from a description of the
+            same bytes with another time.
     """
 
     etag: str | None
@@ -84,15 +99,36 @@ class Description(msgspec.Struct, frozen=True, array_like=True, gc=False):
     labels: str = ""
     headers: Headers | None = None
     is_partial: bool = False
+    presumed: Presumed = Presumed.NOTHING
+
+    @property
+    def content(self) -> tuple[str | None, int]:
+        """The ETag and the size, which identify the object's bytes (`object` in Cache.tla)."""
+        return self.etag, self.size_bytes
 
     @property
     def identity(self) -> tuple[str | None, int, int]:
-        """The ETag, size and second of modification, which both a list and a HEAD show (`object` in Cache.tla)."""
+        """The ETag, size and second of modification, which both a list and a HEAD show."""
         return self.etag, self.size_bytes, self.modified_ms // 1000
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether a HEAD can be answered from this description, because it has headers or describes an absence."""
+        return self.etag is None or self.headers is not None
+
     def implies(self, other: "Description") -> bool:
-        """Return whether this describes the same object as `other`, and has its headers if it has any."""
-        return self.identity == other.identity and (self.etag is None or other.headers in (None, self.headers))
+        """Return whether this describes the same object as `other`, as surely, and has its headers if it has any."""
+        has_headers = self.etag is None or other.headers in (None, self.headers)
+        return self.identity == other.identity and has_headers and self.presumed <= other.presumed
+
+    def with_presumed(self, headers: Headers | None, presumed: Presumed) -> "Description":
+        """Return this description with unconfirmed headers, in which Last-Modified is set to its own time."""
+        if headers is not None:
+            date = format_datetime(
+                datetime.fromtimestamp(min(max(self.modified_ms // 1000, 0), 2**37), UTC), usegmt=True
+            )
+            headers = tuple(sorted((dict(headers) | {"last-modified": date}).items()))
+        return replace(self, headers=headers, presumed=presumed)
 
 
 ABSENT: Final = Description(None)
@@ -305,8 +341,11 @@ def installed(fact: Fact, note: Note, old: Entry | None, *, is_list: bool) -> En
     """Return the entry for a fact that is newer than `old`, the entry of its first key (Installed in Cache.tla)."""
     seen, suspicion = fact.description, Suspicion.NONE
     assert seen is not None
-    if old and old.note.term == note.term and seen.etag and old.description.identity == seen.identity:
-        if is_list:
+    if old and old.note.term == note.term and seen.etag and old.description.content == seen.content:
+        if old.description.presumed or old.description.identity != seen.identity:
+            if is_list and old.description.headers is not None:
+                seen = seen.with_presumed(old.description.headers, Presumed.HEADERS)
+        elif is_list:
             seen, suspicion = replace(old.description, labels=seen.labels), min(old.suspicion, Suspicion.HEADERS)
             if seen.headers and dict(seen.headers).get(RESTORE) != dict(attributes_in(seen.labels)).get(RESTORE):
                 suspicion = Suspicion.HEADERS  # A restore from an archive changes neither the ETag nor the time.
@@ -317,11 +356,40 @@ def installed(fact: Fact, note: Note, old: Entry | None, *, is_list: bool) -> En
 
 def agreed(old: Entry, seen: Description | None, *, is_list: bool) -> Entry | None:
     """Return the part of an entry that a description of its first key does not contradict (Agreed in Cache.tla)."""
-    if seen is None or seen.identity != old.description.identity:
+    known = old.description
+    if seen is None or seen.content != known.content:
         return None if old.is_one_key else old.within(next_key(old.start), old.stop)
-    if is_list or seen.etag is None or seen.headers == old.description.headers:
+    if seen.etag is None or (is_list and seen.identity == known.identity):
         return old
-    return replace(old, description=replace(old.description, headers=None))
+    return replace(old, description=common(known, replace(seen, headers=known.headers) if is_list else seen))
+
+
+def common(one: Description, other: Description) -> Description:
+    """Return what remains known of an object, given two descriptions of the same bytes whose order is unknown.
+
+    If the descriptions have different times, or one is presumed or partial, the later one is presumed. Its headers are
+    dropped only if the two differ in the metadata that a writer sets.
+    """
+    if one.etag is None or (one.implies(other) and other.implies(one)):
+        return one
+    is_confirmed = one.identity == other.identity and not (one.presumed or other.presumed)
+    if is_confirmed and one.is_partial == other.is_partial:
+        return replace(one, headers=None)
+    later = max(one, other, key=lambda each: each.modified_ms)
+    headers = later.headers if _written_metadata(one) == _written_metadata(other) else None
+    return later.with_presumed(headers, Presumed.HEADERS if is_confirmed else Presumed.TIME_AND_HEADERS)
+
+
+def presumed_by(reports: Sequence[Description], majority: int) -> Description | None:
+    """Return what is `common` to a majority of reports that describe the same bytes, or None if there is none."""
+    groups = ([each for each in reports if each.content == report.content] for report in reports)
+    return next((reduce(common, group) for group in groups if len(group) >= majority), None)
+
+
+def _written_metadata(description: Description) -> dict[str, str] | None:
+    if description.headers is None:
+        return None
+    return {name: value for name, value in description.headers if name.startswith(("content-type", "x-amz-meta-"))}
 
 
 def agreed_page(query: PageQuery, scans: Sequence[Scan], majority: int) -> Page | None:
@@ -356,7 +424,8 @@ def agreed_page(query: PageQuery, scans: Sequence[Scan], majority: int) -> Page 
 def _majority_at(name: str, scans: Sequence[Scan], majority: int) -> Description | str | None:
     reports = [scan.names.get(name, ABSENT) for scan in scans if name in scan.names or not is_within(name, scan.gaps)]
     votes = [each if isinstance(each, str) else each.identity for each in reports]
-    return next((each for each, vote in zip(reports, votes, strict=True) if votes.count(vote) >= majority), None)
+    found = next((each for each, vote in zip(reports, votes, strict=True) if votes.count(vote) >= majority), None)
+    return found or presumed_by([each for each in reports if not isinstance(each, str)], majority)
 
 
 def age_s(note: Note, now: Note) -> float:

@@ -62,10 +62,12 @@ Max(S) == CHOOSE x \in S : \A y \in S : y <= x
 Term == Max(DOMAIN replicas \cup {0})
 IsMajority(nodes, t) == 2 * Cardinality(nodes \cap replicas[t]) > Cardinality(replicas[t])
 
-(* A state of the key is a record.  Its `object' stands for what a list    *)
-(* shows: the ETag, size and time, or that there is no object.  Its        *)
-(* `headers' stand for all other metadata.  Either may be Unknown.  The    *)
-(* headers of a list's response are Unseen, which contradicts nothing.     *)
+(* A state of the key is a record.  Its `object' stands for the bytes, by  *)
+(* their ETag and size, or says that there is no object.  Its `headers'    *)
+(* stand for all other metadata, including the time.  Either may be        *)
+(* Unknown.  Headers that a node only presumes, to serve them in an        *)
+(* outage, are Unknown here.  The headers of a list's response are Unseen, *)
+(* which contradicts nothing.                                              *)
 State == [object : Object, headers : Headers]
 Unknown == "*"
 Unseen == "-"

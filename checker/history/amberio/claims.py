@@ -314,8 +314,8 @@ def _claim_of(event: _Event) -> TraceClaim | None:
     if kind == "Probe":  # Its exchange is named after the event that established the head.
         exchange = "".join(event.cause[:1])
         return TraceClaim(kind, node, exchange, _end_of_key(event.path), event.found_etag, event.found_generation)
-    if kind == "Ask" and event.source == "object" and event.key:  # The object is its ETag, size and time.
-        etag = event.key[0].get("object", "").rsplit(" ", 2)[0]
+    if kind == "Ask" and event.source == "object" and event.key:  # The object begins with its ETag.
+        etag = event.key[0].get("object", "").partition(" ")[0]
         return TraceClaim(kind, node, event.request, _end_of_key(event.key[0].get("key", "")), etag or None)
     if kind == "Ask" and event.source == "origin":
         return TraceClaim(kind, node, event.lookup, _end_of_key(event.subject), event.etag)

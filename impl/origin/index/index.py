@@ -10,7 +10,7 @@ impl/protocol/cache.py explains the protocol, and `replica.py` has the other sid
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -21,6 +21,7 @@ from impl.origin.index.repairs import Repairs
 from impl.origin.index.terms import Terms
 from impl.origin.index.trace import UNKNOWN, UNSEEN, IndexTrace, age_ms, states
 from impl.origin.pages.calls import (
+    AbandonWrite,
     CacheCall,
     CacheCalls,
     FindDoubts,
@@ -34,6 +35,7 @@ from impl.origin.pages.calls import (
     TakeNote,
 )
 from impl.protocol.cache import (
+    Description,
     Freshness,
     Note,
     Observation,
@@ -44,6 +46,7 @@ from impl.protocol.cache import (
     Term,
     agreed_page,
     partition_of,
+    presumed_by,
 )
 from impl.protocol.key_ranges import END, KeyRange, only, union
 
@@ -52,6 +55,8 @@ GROUPED_KEYS: Final = 32
 _NO_MAJORITY: Final = "too few replicas of the cache's index answer; try again"
 
 T = TypeVar("T")
+Purpose = Literal["read", "write", "background"]
+"""The reason for an exchange: a client's read or list, a client's write, or a request whose response no client sees."""
 
 
 class Exchange(NamedTuple):
@@ -64,6 +69,7 @@ class Exchange(NamedTuple):
     origin_id: str
     notes: Mapping[str, Note]
     may_install: bool = True
+    is_background: bool = False
 
     def distrusted(self) -> "Exchange":
         """Return this exchange for a response that may be outdated or incomplete.
@@ -109,20 +115,24 @@ class Index:
 
         Args:
             with_headers: Whether an object counts as unknown unless its headers are known. Otherwise the result has no
-                headers.
+                headers. Presumed headers count only if `freshness` accepts stale entries.
             with_body: Whether to include the body of a small object, if one of the replicas that are asked has it.
         """
         request, term = await self._begin(key.origin_id, [only(key.key)], freshness.max_age_s)
 
         def decide(responses: Sequence[Found | None]) -> Found | None:
             reports = [each for each in responses if each]
-            for state in (
-                each.description if with_headers else replace(each.description, headers=None) for each in reports
-            ):
+            if not with_headers:
+                reports = [replace(each, description=replace(each.description, headers=None)) for each in reports]
+            else:
+                reports = [each for each in reports if each.description.is_complete]
+            for state in (each.description for each in reports if not each.description.presumed):
                 agreeing = [each for each in reports if each.description.implies(state)]
-                if len(agreeing) >= term.majority and not (with_headers and state.etag and state.headers is None):
-                    body = next((each.body for each in agreeing if each.body), None)
-                    return Found(state, body, max(each.age_s for each in agreeing))
+                if len(agreeing) >= term.majority:
+                    return _found(state, agreeing)
+            presumed = presumed_by([each.description for each in reports], term.majority)
+            if presumed and freshness.may_be_stale and (presumed.is_complete or not with_headers):
+                return _found(presumed, [each for each in reports if each.description.content == presumed.content])
             return None
 
         call = ReadEntry(key, term.number, freshness, with_body, request)
@@ -152,15 +162,24 @@ class Index:
             return await self._grouped_from_keys(origin_id, query, freshness)
         return page
 
-    async def note(self, origin_id: str, keys: Sequence[KeyRange]) -> Exchange:
-        """Begin an exchange about some keys. Call this before the origin is asked."""
+    async def note(self, origin_id: str, keys: Sequence[KeyRange], purpose: Purpose = "read") -> Exchange:
+        """Begin an exchange about some keys. Call this before the origin is asked.
+
+        A write names single keys, and must end with `publish` or `abandon_write`.
+        """
         request, term = await self._begin(origin_id, keys := union(keys))
-        call = TakeNote(origin_id, list(keys) if self._trace.is_on else [], term.number, request)
+        is_write = purpose == "write"
+        call = TakeNote(origin_id, list(keys) if self._trace.is_on or is_write else [], term.number, request, is_write)
         notes = await self._calls.ask_most(dict.fromkeys(term.replicas, call), Note, term.majority)
         if len(notes) < term.majority:
             raise NotReady(_NO_MAJORITY)
         self._trace.emit("Dispatch", origin_id, keys, request=request)
-        return Exchange(request, origin_id, notes)
+        return Exchange(request, origin_id, notes, is_background=purpose == "background")
+
+    async def abandon_write(self, exchange: Exchange, keys: Sequence[str]) -> None:
+        """End the exchange of a write that has no response to publish. Replicas that fail are ignored."""
+        calls = dict.fromkeys(exchange.notes, AbandonWrite(exchange.origin_id, list(keys)))
+        await self._calls.ask_most(calls, type(None), 0)
 
     async def observe_page(
         self, exchange: Exchange, query: PageQuery, ask: Callable[[PageQuery], Awaitable[OriginsPage]]
@@ -187,14 +206,15 @@ class Index:
         Returns the single keys and folders that have become unknown, up to 1,000 for each replica. The caller may
         hand them to `repairs`.
         """
-        request, origin_id, notes, may_install = exchange
+        request, origin_id, notes, may_install, is_background = exchange
         keys, parts = union(seen.facts), states(seen.facts, UNSEEN if seen.source == "list" else "")
         self._trace.emit_parts("Ask", origin_id, parts, request=request, source=seen.source)
         term = self._routed(request, origin_id, keys, await self._terms.current())
         if is_new_term := any(note.term != term.number for note in notes.values()):
             notes = {}  # A slow reader of the old term must not find the response (spec: MayInstall).
         calls = {
-            node: Publish(origin_id, notes.get(node) if may_install else None, seen, request) for node in term.replicas
+            node: Publish(origin_id, notes.get(node) if may_install else None, seen, request, is_background)
+            for node in term.replicas
         }
         results: dict[str, Published] = {}
         async with aclosing(self._calls.responses(calls, Published)) as responses:
@@ -206,7 +226,8 @@ class Index:
                 if len(results) < term.majority:
                     raise NotReady(_NO_MAJORITY)
                 self._routed(request, origin_id, keys, await self._terms.end(term))
-        self._trace.emit("Show", origin_id, keys, request=request)
+        if not is_background:
+            self._trace.emit("Show", origin_id, keys, request=request)
         if is_new_term or any(each.is_overtaken for each in results.values()):
             self.repairs.note_discarded()
         return dict.fromkeys(key for node, each in results.items() if node in notes for key in each.lacking)
@@ -287,3 +308,7 @@ class Index:
                 if len(received) >= term.majority and (result := decide(received)):
                     return result
         return None
+
+
+def _found(state: Description, agreeing: Sequence[Found]) -> Found:
+    return Found(state, next((each.body for each in agreeing if each.body), None), max(each.age_s for each in agreeing))

@@ -6,9 +6,11 @@ recently read keys are also kept on the event loop, which forgets them before it
 
 import math
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property, partial
 from typing import Final
+
+from msgspec.structs import replace
 
 from impl.base.environment import Clock, Random
 from impl.base.errors import NotReady
@@ -18,13 +20,26 @@ from impl.origin.disk.store import CacheStore
 from impl.origin.index.rechecks import doubtful_names
 from impl.origin.index.table import IndexTable, Scanner
 from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, states, time_ms
-from impl.origin.pages.calls import Drop, FindDoubts, Found, Publish, Published, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.origin.pages.calls import (
+    AbandonWrite,
+    Drop,
+    FindDoubts,
+    Found,
+    Publish,
+    Published,
+    ReadEntry,
+    ReadPage,
+    Suspect,
+    TakeNote,
+)
 from impl.protocol.cache import Entry, Fact, Generations, Note, Scan, age_s, cut
 from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_within, next_key, only, union
 
 ENTRY_MEMORY_BYTES: Final = 4096
 """The memory that a decoded entry is assumed to take, with its key and headers."""
 LACKING_MAX: Final = 1000
+WRITE_S: Final = 30.0
+"""The time after which a replica no longer expects the response to a write, whose coordinator may have crashed."""
 
 
 class IndexReplica:
@@ -41,6 +56,8 @@ class IndexReplica:
         self._recent_max = 1 + advanced.cache_memory_bytes // ENTRY_MEMORY_BYTES
         self._recent = OrderedDict[tuple[str, str], Entry | object]()
         """The entries of recently read keys, and a placeholder for each key that is being read from the file."""
+        self._writes = OrderedDict[tuple[str, str], float]()
+        """The origin and key of each write in progress, with the time of its note. Only the cache's thread uses it."""
 
     async def read(self, call: ReadEntry) -> Found | None:
         """Return the description and age of a key, or None if there is no entry that the reader accepts."""
@@ -84,9 +101,16 @@ class IndexReplica:
             self._trace.emit(
                 "Note", call.origin_id, call.keys, request=call.request, term=call.term, at_ms=time_ms(now)
             )
+            if call.is_write:
+                self._end_writes(call.origin_id, keys := [each.start for each in call.keys])
+                self._writes |= {(call.origin_id, key): now.monotonic_s for key in keys}
             return now
 
         return await self._store.on_thread(note)
+
+    async def abandon_write(self, call: AbandonWrite) -> None:
+        """Accept the responses to background requests again for the keys of a write that has failed."""
+        await self._store.on_thread(partial(self._end_writes, call.origin_id, call.keys))
 
     async def doubts(self, call: FindDoubts) -> list[str]:
         """Return the names of a page that the origin should be asked for again."""
@@ -146,6 +170,13 @@ class IndexReplica:
         self._forget_recent(origin_id, [keys])
         return dropped_bytes
 
+    def _end_writes(self, origin_id: str, keys: Iterable[str]) -> None:
+        """Forget the writes of these keys, and all writes that began more than WRITE_S ago."""
+        for key in keys:
+            self._writes.pop((origin_id, key), None)
+        while self._writes and next(iter(self._writes.values())) < self._clock.monotonic_s() - WRITE_S:
+            self._writes.popitem(last=False)
+
     def _forget_recent(self, origin_id: str, ranges: Sequence[KeyRange]) -> None:
         if all(keys.is_one_key for keys in ranges):
             names = [(origin_id, keys.start) for keys in ranges]
@@ -179,7 +210,15 @@ class IndexReplica:
             note = None
         changed = self._changed_since(note, call) if note else [below("")]
         suspected = self._generations.since(note, origin_id, "suspicion") if note else []
-        pieces, ranges = list(cut(seen.facts, changed)), union(seen.facts)
+        self._end_writes(origin_id, () if call.is_background else (key.start for key in seen.facts if key.is_one_key))
+        if call.is_background:
+            changed = union((*changed, *(only(key) for origin, key in self._writes if origin == origin_id)))
+        pieces = list(cut(seen.facts, changed))
+        is_overtaken = not all(installs for _, installs in pieces)
+        if call.is_background:
+            pieces = [(fact, installs) for fact, installs in pieces if installs]
+            seen = replace(seen, facts=[fact for fact, _ in pieces], folders=[])
+        ranges = union(seen.facts)
         self._generations.advance(origin_id, "fact", ranges, self._clock.monotonic_s())
         self._generations.advance(origin_id, "folder", map(below, seen.folders), self._clock.monotonic_s())
         parts: list[Part] = [(fact, {"installs": installs}) for fact, installs in pieces]
@@ -204,7 +243,7 @@ class IndexReplica:
         lacking = self._store.with_file(store, list[KeyRange]())
         if is_stored := not self._store.has_outdated_file:
             self._trace.emit("Store", origin_id, ranges, request=call.request)
-        return Published(is_stored, lacking, not all(installs for _, installs in pieces))
+        return Published(is_stored, lacking, is_overtaken)
 
     def _changed_since(self, note: Note, call: Publish) -> list[KeyRange]:
         """Return the ranges in which another response may be newer than the call's observation, in order.

@@ -42,9 +42,9 @@ class IndexTrace:
             self.emit_parts(event, origin_id, ((keys, {}) for keys in ranges), **fields)
 
     def emit_parts(self, event: str, origin_id: str, parts: Iterable[Part], **fields: object) -> None:
-        """Write an event that has further fields for each of its ranges."""
-        if self.is_on:
-            self._trace.emit(event, key=[_named(f"{origin_id}/", keys) | own for keys, own in parts], **fields)
+        """Write an event that has further fields for each of its ranges, unless it has no range."""
+        if self.is_on and (named := [_named(f"{origin_id}/", keys) | own for keys, own in parts]):
+            self._trace.emit(event, key=named, **fields)
 
 
 def states(facts: Iterable[Fact], headers: str = "") -> Iterator[Part]:
@@ -74,9 +74,9 @@ def age_ms(age_s: float) -> int:
 def _state(description: Description | None, headers: str) -> dict[str, object]:
     if description is None or description.etag is None:
         return {"object": "" if description else UNKNOWN, "headers": UNKNOWN}
-    if not headers and description.headers is not None:
+    if not headers and description.headers is not None and not description.presumed:
         headers = xxhash.xxh32_hexdigest(msgspec.msgpack.encode(description.headers))
-    return {"object": " ".join(map(str, description.identity)), "headers": headers or UNKNOWN}
+    return {"object": " ".join(map(str, description.content)), "headers": headers or UNKNOWN}
 
 
 def _named(folder: str, keys: KeyRange) -> dict[str, object]:

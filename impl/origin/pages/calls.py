@@ -198,6 +198,18 @@ class Lookup(_Call, frozen=True):
     needs_checksum: bool
 
 
+class Refresh(_Call, frozen=True):
+    """A call that makes the node with a key's first block ask the origin about the key in the background.
+
+    Reads of the key wait for that request. The call itself waits only if `is_awaited` is true. `wanted` is as in
+    `Lookup`.
+    """
+
+    key: Key
+    wanted: Wanted | None
+    is_awaited: bool
+
+
 class ReadEntry(_Call, frozen=True):
     """A call for the state of a key in a replica of the index. The response is `Found`, or None if it is unknown."""
 
@@ -219,12 +231,23 @@ class ReadPage(_Call, frozen=True):
 
 
 class TakeNote(_Call, frozen=True):
-    """A call for a `Note` of a replica of the index, before the origin is asked. Only the trace needs `keys`."""
+    """A call for a `Note` of a replica of the index, before the origin is asked.
+
+    If `is_write` is true, the request will change the single keys in `keys`. Otherwise only the trace needs `keys`.
+    """
 
     origin_id: str
     keys: list[KeyRange]
     term: int
     request: str
+    is_write: bool = False
+
+
+class AbandonWrite(_Call, frozen=True):
+    """A call that tells a replica of the index that a write of some keys has ended without a response to publish."""
+
+    origin_id: str
+    keys: list[str]
 
 
 class FindDoubts(_Call, frozen=True):
@@ -244,12 +267,14 @@ class Publish(_Call, frozen=True):
     """A call that gives a replica of the index a response of the origin. The response is `Published`.
 
     `note` is the note that this replica took before the origin was asked, or None if it did not answer in time.
+    `is_background` is true if no client sees the response.
     """
 
     origin_id: str
     note: Note | None
     observation: Observation
     request: str
+    is_background: bool = False
 
 
 class Suspect(_Call, frozen=True):
@@ -371,8 +396,10 @@ class ListShipments(_Call, frozen=True):
 
 ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
 PagesCall = ReadPages | PeekPages | PutPages | ProvisionalCall
-CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | FindDoubts | Publish | Suspect | HasPages | PagesCall
+ReplicaCall = ReadPage | TakeNote | AbandonWrite | FindDoubts | Publish | Suspect
+CacheCall = Lookup | Refresh | ReadEntry | ReplicaCall | HasPages | PagesCall
 OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments
+_LongCall = Lookup | Refresh | LookUpPath | ReadPages | Drop | Report | Barrier
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode
 
@@ -457,7 +484,7 @@ class NodeCalls(Generic[Call]):
         """Send a call of any kind to another node, and return its response. Raises the errors of `ask`."""
         if node not in self._topology.others:
             raise errors.PeerError(f"{node} is not a member of the cluster")
-        timeout_s = LONG_S if isinstance(call, Lookup | LookUpPath | ReadPages | Drop | Report | Barrier) else BRIEF_S
+        timeout_s = LONG_S if isinstance(call, _LongCall) else BRIEF_S
         is_brief = not isinstance(call, PagesCall)
         payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])

@@ -1,11 +1,13 @@
 """A bucket in shared mode as one request sees it.
 
 Whatever a request shows or changes of the origin's current objects is published in the index before the client gets
-its response (spec/cache/Cache.tla). Most responses do not describe an object fully, so a HEAD follows them.
+its response (spec/cache/Cache.tla). Most responses do not describe an object fully, so a HEAD follows them. Only a
+plain PUT is acknowledged before that HEAD, because its request says enough to serve the object in an outage.
 """
 
+import asyncio
 import math
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -17,7 +19,6 @@ from impl.base.errors import (
     AmberioError,
     AttachmentConflict,
     NegativeResponse,
-    OriginOutcomeUnknown,
     OutcomeUnknown,
     ReplacedMeanwhile,
 )
@@ -25,15 +26,15 @@ from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
 from impl.origin.client.exchange import in_exchange
 from impl.origin.client.link import Traffic
-from impl.origin.client.requests import SSE, OriginRequest
+from impl.origin.client.requests import SSE, OriginRequest, text_of
 from impl.origin.client.responses import OriginResponse
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin
 from impl.origin.index.index import Exchange, Index
-from impl.origin.pages.calls import CacheStatus, Found, Key, Lookup, MaxAges, Wanted
+from impl.origin.pages.calls import STRAGGLER_S, CacheStatus, Found, Key, Lookup, MaxAges, Refresh, Wanted
 from impl.origin.pages.pages import Pages
 from impl.origin.shared.lookups import Lookups
-from impl.origin.shared.misses import body_of, describe, modified_ms, observation_of, refuse_ciphertext
+from impl.origin.shared.misses import body_of, describe, observation_of, presumed_after, refuse_ciphertext
 from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
 
@@ -162,24 +163,55 @@ class SharedBucket:
         """Load the bytes [start, stop) of the object that `lookup` has found into the cache, without returning them."""
         await self.pages.prefetch(body_of(self._key(key), found.description), start, stop)
 
-    async def change(self, request: OriginRequest, size_bytes: int | None = None) -> OriginResponse:
-        """Send a request that changes one object to the origin, refresh the key's entry, and return the response.
+    async def put(self, request: OriginRequest, size_bytes: int) -> OriginResponse:
+        """Send a PutObject with a body of this size to the origin, and return the response. Raises as `write` does.
 
-        For a PUT, give the size of its body. The object can then be listed even if the link fails before the HEAD.
-        Raises OutcomeUnknown if the origin may have the change but the index could not be updated.
+        The object gets a presumed entry. A HEAD for the exact one follows in the background, and reads wait for it.
+        """
+        key = request.key
+        assert key is not None
+        if _customer_key(request):  # Nothing of such an object may be served without the client's key.
+            return await self.change(request)
+
+        async def result_of(response: OriginResponse) -> Observation:
+            return observation_of(key, presumed_after(response, response.etag, size_bytes, request.headers))
+
+        response = await self.write([key], request, result_of)
+        with suppress(AmberioError, TimeoutError):  # The first read then sends the HEAD.
+            async with asyncio.timeout(STRAGGLER_S):
+                await self.lookups.refresh(Refresh(self._key(key), None, is_awaited=False))
+        return response
+
+    async def change(self, request: OriginRequest, source: Key | None = None) -> OriginResponse:
+        """Send a request that changes one object to the origin, learn the key's new state, and return the response.
+
+        If the link fails before the state is known, this raises OutcomeUnknown, and the old entry stays. For a copy,
+        give its `source`: if the index knows that with the ETag of the copy, the state is known without a HEAD.
         """
         key = request.key
         assert key is not None
 
         async def result_of(response: OriginResponse) -> Observation:
-            with suppress(AmberioError):
+            try:
                 return await self._head(key, request)
-            if size_bytes is None:
-                return Observation.of_keys({key: None})
-            at_ms = modified_ms(response.headers.get("last-modified") or response.headers.get("date", ""))
-            return observation_of(key, Description(response.etag, size_bytes, at_ms))
+            except AmberioError:
+                etag = text_of("ETag", response.document).strip('"') if source else ""
+                if not (
+                    source and (copied := await self.index.get(source, ANY_AGE)) and copied.description.etag == etag
+                ):
+                    raise
+                return Observation.of_keys({key: presumed_after(response, etag, copied.description.size_bytes, None)})
 
         return await self.write([key], request, result_of)
+
+    async def state_at_origin(self, key: str, customer_key: Mapping[str, str] | None = None) -> Description | None:
+        """Return what a HEAD shows of a key, or None if the origin refuses to describe it. Nothing is published."""
+        try:
+            return await describe(await self.origins.client(self.name, self.origin), key, customer_key)
+        except (NegativeResponse, AttachmentConflict) as refusal:
+            if refusal.status == 503:
+                raise
+            return None
 
     async def write(
         self, keys: Sequence[str], request: OriginRequest, result_of: Callable[[OriginResponse], Awaitable[Observation]]
@@ -189,23 +221,23 @@ class SharedBucket:
         `result_of` derives the states from the response. Raises OutcomeUnknown if the origin may have the change but
         the index could not be updated.
         """
-        exchange = await self.note([only(key) for key in keys])
-        with in_exchange(exchange.id):
-            try:
+        exchange = await self.index.note(self.origin.id, [only(key) for key in keys], "write")
+        try:
+            with in_exchange(exchange.id):
                 response, _ = await self.call(request)
-            except OriginOutcomeUnknown:  # The write is not acknowledged, and so counts as another writer's.
+                try:
+                    await self.publish(exchange, await result_of(response))
+                except AmberioError as error:
+                    reason = f"the origin may have the write, but the cache does not know of it: {error}"
+                    raise OutcomeUnknown(reason) from error
+        except AmberioError as error:
+            await self.index.abandon_write(exchange, keys)
+            if error.outcome == "unknown":  # The write is not acknowledged, and so counts as another writer's.
                 with suppress(AmberioError):
                     await self.suspect(keys)
-                raise
-            except NegativeResponse as refusal:
-                if refusal.reply.status in _ABOUT_OBJECT and request.key is not None:
-                    await self._refresh(request)
-                raise
-            try:
-                await self.publish(exchange, await result_of(response))
-            except AmberioError as error:
-                reason = f"the origin may have the write, but the cache does not know of it: {error}"
-                raise OutcomeUnknown(reason) from error
+            elif isinstance(error, NegativeResponse) and error.reply.status in _ABOUT_OBJECT and request.key:
+                await self._refresh(request)
+            raise
         return response
 
     async def note(self, keys: Sequence[KeyRange]) -> Exchange:
@@ -227,16 +259,13 @@ class SharedBucket:
         """
         assert request.key is not None
         exchange = await self.note([only(request.key)])
-        try:
-            with in_exchange(exchange.id):
-                seen = await self._head(request.key, request)
-        except (NegativeResponse, AttachmentConflict):
-            seen = Observation.of_keys({request.key: None})
+        with in_exchange(exchange.id):
+            seen = await self._head(request.key, request)
         await self.publish(exchange, seen)
 
     async def _head(self, key: str, request: OriginRequest) -> Observation:
-        customer_key = {name: value for name, value in request.headers.items() if name.startswith(f"{SSE}-customer-")}
-        return observation_of(key, await describe(await self.origins.client(self.name, self.origin), key, customer_key))
+        state = await self.state_at_origin(key, _customer_key(request))
+        return observation_of(key, state) if state else Observation.of_keys({key: None})
 
     async def _may_be_hidden(self, key: str, description: Description) -> bool:
         """Return whether a key is absent only according to a list that may have omitted it.
@@ -257,3 +286,7 @@ class SharedBucket:
 
     def _key(self, key: str) -> Key:
         return Key(self.name, self.origin.id, key)
+
+
+def _customer_key(request: OriginRequest) -> dict[str, str]:
+    return {name: value for name, value in request.headers.items() if name.startswith(f"{SSE}-customer-")}

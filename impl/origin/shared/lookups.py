@@ -5,7 +5,7 @@ that began after the reader arrived. If one is already running, the reader waits
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -18,11 +18,11 @@ from impl.base.request_scope import unless_client_leaves
 from impl.base.shares import Holder, Shares
 from impl.origin.client.exchange import in_exchange
 from impl.origin.connections import Origins
-from impl.origin.index.index import Exchange, Index
-from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Key, Lookup, MaxAges, Wanted
+from impl.origin.index.index import Exchange, Index, Purpose
+from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Key, Lookup, MaxAges, Refresh, Wanted
 from impl.origin.shared.lists import list_page
 from impl.origin.shared.misses import Misses, observation_of
-from impl.protocol.cache import ANY_AGE, Freshness, Observation, Page, PageQuery, Suspicion, partition_of
+from impl.protocol.cache import ANY_AGE, Freshness, Observation, Page, PageQuery, Presumed, Suspicion, partition_of
 from impl.protocol.key_ranges import below, only
 
 STALE_AFTER_S: Final = 2.0
@@ -32,6 +32,8 @@ STALE_IN_OUTAGE_AFTER_S: Final = 0.25
 MISSES_MAX: Final = 2048
 """The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
 REPAIR_PAGE_KEYS: Final = 1000
+PRESUMED_MAX: Final = 64
+"""The number of objects with a presumed time for which a page waits. With more, listing the origin is cheaper."""
 
 T = TypeVar("T", Found, Page)
 
@@ -72,7 +74,10 @@ class Lookups:
 
     async def after_miss(self, call: Lookup) -> Found:
         """Describe a key for which a coordinator has found no fresh entry."""
-        name, fetch = replace(call, wanted=None), partial(self._fetch, call.key, call.wanted)
+        name, fetch = (
+            replace(call, wanted=None),
+            partial(self._fetch_unless_refreshed, call, self._in_progress.get(call.key)),
+        )
         found, status = await self._answer(_Question(name, call.key, call.ages, partial(self._known, call), fetch))
         return replace(found, status=status)
 
@@ -80,7 +85,8 @@ class Lookups:
         self, bucket: str, origin_id: str, query: PageQuery, ages: MaxAges, *, may_jump: bool
     ) -> tuple[Page, CacheStatus]:
         """Return a page of a list, and where it came from. `may_jump` is as for `Cursors.page`."""
-        known, prefix = partial(self._index.page, origin_id, query), Key(bucket, origin_id, query.prefix)
+        prefix = Key(bucket, origin_id, query.prefix)
+        known = partial(self._known_page, prefix, query)
         if ages.ttl_s and (page := await known(Freshness(ages.ttl_s))):
             return page, "hit"
         name, fetch = (
@@ -88,6 +94,24 @@ class Lookups:
             partial(self._fetch_page, prefix, query, ages.ttl_s, may_jump=may_jump),
         )
         return await unless_client_leaves(self._answer(_Question(name, prefix, ages, known, fetch)))
+
+    async def refresh(self, call: Refresh) -> None:
+        """Have the node that caches a key's first block ask the origin about the key, without a client."""
+        nodes = self._calls.by_preference(partition_of(call.key.origin_id, call.key.key))
+        await self._calls.ask_first(nodes, call, type(None))
+
+    async def refresh_here(self, call: Refresh) -> None:
+        """Execute a call of `refresh` on this node."""
+        miss = self._begin_miss(call.key, call.key, 0, partial(self._fetch, call.key, call.wanted, "background"))
+        if call.is_awaited:
+            await asyncio.shield(miss.result)
+
+    async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float = 0) -> Page:
+        """List a page at the origin for the index, and return it. No client may see the result.
+
+        `max_age_s` is as for `Cursors.page`.
+        """
+        return await self._fetch_page(prefix, query, max_age_s, "background")
 
     async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
         """Publish an observation, and repair the keys that it leaves unknown.
@@ -99,10 +123,10 @@ class Lookups:
             first, query = Key(bucket, origin_id, keys.start), PageQuery(keys.start, "", REPAIR_PAGE_KEYS)
             if keys.is_one_key:
                 read_key = partial(index.get, first, ANY_AGE, with_headers=True)
-                index.repairs.start(first, read_key, partial(self._fetch, first, None))
+                index.repairs.start(first, read_key, partial(self._fetch, first, None, "background"))
             elif (origin := await self._origins.of(bucket)) and any(below(pin).overlaps(keys) for pin in origin.pins):
                 read_page = partial(index.page, origin_id, query, ANY_AGE)
-                index.repairs.start((origin_id, query), read_page, partial(self._fetch_page, first, query))
+                index.repairs.start((origin_id, query), read_page, partial(self.refresh_page, first, query))
 
     async def _known(self, call: Lookup, freshness: Freshness) -> Found | None:
         """Read a key from the index. A missing checksum counts as a suspicion, so it is accepted in an outage."""
@@ -110,22 +134,49 @@ class Lookups:
         lacks_checksum = found and call.needs_checksum and found.description.is_partial
         return None if lacks_checksum and freshness.suspicion is Suspicion.NONE else found
 
-    async def _fetch(self, key: Key, wanted: Wanted | None) -> Found:
+    async def _known_page(self, prefix: Key, query: PageQuery, freshness: Freshness) -> Page | None:
+        """Read a page from the index. Except in an outage, wait for the exact times of objects that were just put."""
+        if (page := await self._index.page(prefix.origin_id, query, freshness)) is None or freshness.may_be_stale:
+            return page
+        keys = [key for key, each in page.objects.items() if each.presumed is Presumed.TIME_AND_HEADERS]
+        if not keys or len(keys) > PRESUMED_MAX:
+            return None if keys else page
+        ages = MaxAges(freshness.max_age_s, freshness.max_age_s)
+        with suppress(AmberioError):
+            found = await asyncio.gather(
+                *(self.lookup(Lookup(replace(prefix, key=key), ages, None, False)) for key in keys)
+            )
+            exact = {key: each.description for key, each in zip(keys, found, strict=True)}
+            if all(each.etag for each in exact.values()):
+                return replace(page, objects=page.objects | exact)
+        return None
+
+    async def _fetch_unless_refreshed(self, call: Lookup, refresh: _Miss | None) -> Found:
+        """Wait for a background request for a key if one is running, and ask the origin if that does not help."""
+        if call.ages.ttl_s and refresh:
+            await asyncio.wait((refresh.result,), timeout=STALE_AFTER_S)
+            if found := await self._known(call, Freshness(call.ages.ttl_s)):
+                return found
+        return await self._fetch(call.key, call.wanted)
+
+    async def _fetch(self, key: Key, wanted: Wanted | None, purpose: Purpose = "read") -> Found:
         """Ask the origin about a key, and publish the response. Bytes are fetched only if no node has any."""
         client = await self._origins.current_client(key.bucket, key.origin_id)
         if wanted is not None:
             has_pages = await self._calls.ask_most(dict.fromkeys(self._calls.nodes(), HasPages(key)), bool, 1)
             wanted = None if any(has_pages.values()) else wanted
-        exchange = await self._index.note(key.origin_id, [only(key.key)])
+        exchange = await self._index.note(key.origin_id, [only(key.key)], purpose)
         with in_exchange(exchange.id):
             found = await self._misses.ask(client, key, wanted)
         await self.publish(key.bucket, exchange, observation_of(key.key, found.description))
         return found
 
-    async def _fetch_page(self, prefix: Key, query: PageQuery, ttl_s: float = 0, *, may_jump: bool = False) -> Page:
+    async def _fetch_page(
+        self, prefix: Key, query: PageQuery, ttl_s: float, purpose: Purpose = "read", *, may_jump: bool = False
+    ) -> Page:
         """Ask the origin for a page of a list, and publish the response."""
         client = await self._origins.current_client(prefix.bucket, prefix.origin_id)
-        exchange = await self._index.note(prefix.origin_id, [query.keys])
+        exchange = await self._index.note(prefix.origin_id, [query.keys], purpose)
         ask = partial(list_page, client, max_age_s=ttl_s, may_jump=may_jump)
         listed, seen = await self._index.observe_page(exchange, query, ask)
         age_s = 0.0 if client.origin.lists_like_s3 else listed.age_s  # The TTL of a snapshot began with its listing.
@@ -152,13 +203,17 @@ class Lookups:
                 async with asyncio.timeout_at(earlier.expires_s):
                     await asyncio.shield(earlier.result)
         if (miss := self._in_progress.get(name)) is None or miss is earlier:
-            if not self._shares.may_take(holder := Holder(origin=question.about.origin_id), MISSES_MAX):
-                raise Overloaded("too many lookups wait for this bucket's origin; slow down")
-            self._shares.add(holder, 1)
-            miss = self._in_progress[name] = _Miss(self._calls.spawn(_ask(question)), now_s() + question.ages.ttl_s)
-            miss.result.add_done_callback(partial(self._ended, name, holder))
+            miss = self._begin_miss(name, question.about, question.ages.ttl_s, partial(_ask, question))
         result: T = await asyncio.shield(miss.result)
         return result
+
+    def _begin_miss(self, name: Hashable, about: Key, ttl_s: float, ask: Callable[[], Coroutine[Any, Any, T]]) -> _Miss:
+        if not self._shares.may_take(holder := Holder(origin=about.origin_id), MISSES_MAX):
+            raise Overloaded("too many lookups wait for this bucket's origin; slow down")
+        self._shares.add(holder, 1)
+        miss = self._in_progress[name] = _Miss(self._calls.spawn(ask()), asyncio.get_running_loop().time() + ttl_s)
+        miss.result.add_done_callback(partial(self._ended, name, holder))
+        return miss
 
     def _ended(self, name: Hashable, holder: Holder, result: asyncio.Task[Any]) -> None:
         self._shares.add(holder, -1)

@@ -18,8 +18,8 @@ from impl.origin.definition import Origin
 from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import Body, Found, Key, Wanted
 from impl.origin.pages.pages import Pages
-from impl.origin.validation import USER, valid_headers
-from impl.protocol.cache import Description, Headers, Observation
+from impl.origin.validation import STORED_HEADERS, USER, valid_headers
+from impl.protocol.cache import Description, Headers, Observation, Presumed
 
 ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024
 """The maximum total size of the bodies that misses receive at once. Beyond it, readers fetch their pages in turn."""
@@ -29,6 +29,8 @@ _OF_OBJECTS: Final = (
     *("x-amz-website-redirect-location", "x-amz-tagging-count", "x-amz-object-lock-", "x-amz-server-side-encryption"),
     *("x-amz-expiration", RESTORE, "x-amz-replication-status", "x-amz-archive-status", CHECKSUM_START),
 )
+_KEPT: Final = (*STORED_HEADERS, "content-type", USER, STORAGE_CLASS)
+"""The headers of a PUT that S3 returns unchanged with the object."""
 _LABEL: Final = re.compile(
     rf"{STORAGE_CLASS}=\w{{1,64}}|{CHECKSUM_TYPE}=(COMPOSITE|FULL_OBJECT)|{CHECKSUM_START}(?!type)\w{{1,16}}=.*"
     rf'|{RESTORE}=ongoing-request="(true|false)"(, expiry-date="[\w ,:]{{1,40}}")?'
@@ -72,6 +74,20 @@ def modified_ms(http_date: str) -> int:
         return 1000 * int(parsedate_to_datetime(http_date).timestamp())
     except (ValueError, OverflowError):
         return 0
+
+
+def presumed_after(response: OriginResponse, etag: str, size_bytes: int, sent: Mapping[str, str] | None) -> Description:
+    """Return the presumed description of an object that has just been written. Its time is the Date of the response.
+
+    `sent` has the headers of the PUT, or is None if the object's headers are unknown.
+    """
+    at_ms = modified_ms(response.headers.get("last-modified") or response.headers.get("date", ""))
+    own = {name: value.encode().decode("latin-1") for name, value in (sent or {}).items() if name.startswith(_KEPT)}
+    headers = object_headers(
+        own | {name: value for name, value in response.headers.items() if name.startswith("x-amz-")}
+    )
+    written = Description(etag, size_bytes, at_ms, listed_labels(headers))
+    return written.with_presumed(None if sent is None else headers, Presumed.TIME_AND_HEADERS)
 
 
 async def describe(client: OriginClient, key: str, customer_key: Mapping[str, str] | None = None) -> Description:

@@ -1,4 +1,4 @@
-"""DeleteObject and DeleteObjects, each with one request to the origin."""
+"""DeleteObject and DeleteObjects. Each takes one request, and a HEAD for any key that may still have an object."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -13,7 +13,8 @@ from impl.api.s3.shared.forwarding import headers_of, query_of, require_checked,
 from impl.api.s3.wire import lock_headers, xml
 from impl.api.s3.wire.requests import Delete, DeleteTarget
 from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
-from impl.base.errors import AmberioError, OriginOutcomeUnknown, OriginUnavailable
+from impl.base import concurrency
+from impl.base.errors import AmberioError, OriginUnavailable
 from impl.base.s3_errors import NotImplementedByS3
 from impl.origin.client.requests import OriginRequest, content_md5, parse
 from impl.origin.client.responses import OriginResponse
@@ -60,14 +61,12 @@ async def _delete(call: S3Call, targets: Sequence[DeleteTarget]) -> DeleteResult
 
     async def result_of(response: OriginResponse) -> Observation:
         nonlocal result
-        try:
-            result = await response.parsed(partial(_result_in, prefix, len(keys)))
-        except OriginOutcomeUnknown:  # The origin has probably deleted objects that are still cached.
-            await shared.suspect(keys)
-            raise
+        result = await response.parsed(partial(_result_in, prefix, len(keys)))
         unsure = {each.key for each in result.error} | {target.key for target in targets if target.version_id}
         absent = {each.key for each in result.deleted} - unsure
-        return Observation.of_keys({key: ABSENT if key in absent else None for key in keys})
+        others = sorted({*keys} - absent)
+        states = dict(zip(others, await concurrency.each(shared.state_at_origin, others), strict=True))
+        return Observation.of_keys({key: states.get(key, ABSENT) for key in keys})
 
     await shared.write(keys, request, result_of)
     return result

@@ -96,7 +96,8 @@ async def copy(call: S3Call) -> Response:
     shared, headers = shared_bucket(call), headers_of(call)
     if (source := _source_at_origin(call)) is not None:
         headers |= {_SOURCE: _named(*source)} | await _permitted_tags(call, *source)
-        return await passed_on(call, await shared.change(OriginRequest("PUT", call.key, {}, headers)))
+        copied = Key(source[0].name, source[0].origin.id, source[1].key)
+        return await passed_on(call, await shared.change(OriginRequest("PUT", call.key, {}, headers), copied))
     named, content = await objects.source_of(call)
     content_type, attributes = objects.metadata_of_copy(call, named, content.head)
     headers = {name: value for name, value in _without_source(headers).items() if not name.startswith(cached.COPIED)}
@@ -136,7 +137,7 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
     metadata.tags_of_header(headers.get("x-amz-tagging", ""))  # It refuses invalid tags.
     with _collector(call, size_bytes := (spool or body).size_bytes or 0) as written:
         request = await OutgoingBody(body, written, spool).attached_to(OriginRequest("PUT", call.key, {}, headers))
-        response = await shared.change(request, size_bytes)
+        response = await shared.put(request, size_bytes)
         if written is not None:
             await written.confirm_object(response.etag)
     return response

@@ -54,5 +54,5 @@ class HarnessTrace:
 def _received(result: Mapping[str, object] | None) -> dict[str, object]:
     if result is None:
         return {"object": UNKNOWN, "is_stale": False}
-    identity = "{etag} {size_bytes} {modified_s}".format_map(result) if result.get("etag") else ""
+    identity = "{etag} {size_bytes}".format_map(result) if result.get("etag") else ""
     return {"object": identity, "is_stale": result.get("is_stale", False)}
