@@ -604,6 +604,13 @@ class AttachmentConflict(AmberioError):
     remedy = "Do what the message says ([cache](../operate/cache.md))."
 
 
+class PinTooLarge(AmberioError):
+    """The objects below a prefix do not fit into the space that the nodes have left for pins. Nothing was pinned."""
+
+    code, status = "PinTooLarge", 409
+    remedy = "Pin a smaller prefix, keep fewer copies, or enlarge the cache ([pins](../operate/pins.md#space))."
+
+
 class ConfigError(AmberioError):
     """The configuration is invalid or cannot be used.
 

@@ -340,6 +340,14 @@ CACHE_FETCHED_BYTES: Final = Counter(
 )
 CACHE_USED_BYTES: Final = Gauge("amberio_cache_used_bytes", "Bytes of clean pages and entries on this node.")
 CACHE_EVICTED_BYTES: Final = Counter("amberio_cache_evicted_bytes", "Bytes of pages and entries evicted.")
+PINS_NOT_READY: Final = Gauge(
+    "amberio_pins_not_ready", "Pins that are not ready for an outage. Each pin is counted by one node.", ("bucket",)
+)
+PINS_MISSING_BYTES: Final = Gauge(
+    "amberio_pins_missing_bytes",
+    "Size of the pinned objects that lack a copy. Each pin is counted by one node.",
+    ("bucket",),
+)
 
 # -- requests to origins
 

@@ -8,9 +8,10 @@ import msgspec
 import typer
 
 from impl.api.admin.configuration import Backup
+from impl.base.units import size
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
-from impl.cli.output import print_for_people, print_json, size, table
+from impl.cli.output import print_for_people, print_json, table
 from impl.cli.program import Config, LocalNode, load_settings, warn
 from impl.cli.session import Session
 from impl.config.cluster import NodeSettings

@@ -6,8 +6,9 @@ from typing import Annotated
 import typer
 
 from impl.api.admin.endpoints import PREFIX
+from impl.base.units import size
 from impl.cli.declarations import command, group, parse_size
-from impl.cli.output import moment, size, table
+from impl.cli.output import moment, table
 from impl.cli.session import Session
 from impl.host.progress import progress
 

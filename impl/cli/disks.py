@@ -9,10 +9,11 @@ import msgspec
 import typer
 
 from impl.api.admin.reports import ClusterStatus, NodeReport
+from impl.base.units import size
 from impl.cli.declarations import command, group
 from impl.cli.http import Unavailable
 from impl.cli.nodes import POLL_S, NodeId, cluster_status, rebalancing_line, reports
-from impl.cli.output import size, state, table
+from impl.cli.output import state, table
 from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.host.progress import progress

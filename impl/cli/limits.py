@@ -5,8 +5,9 @@ from typing import Annotated
 
 import typer
 
+from impl.base.units import size
 from impl.cli.declarations import command, group, parse_size
-from impl.cli.output import size, table
+from impl.cli.output import table
 from impl.cli.session import Session
 
 Subject = Annotated[str, typer.Argument(help="An access key id, or an account for all its keys and sessions together.")]

@@ -7,10 +7,11 @@ import msgspec
 import typer
 
 from impl.api.admin.membership import MembershipStatus, MemberStatus
+from impl.base.units import size
 from impl.cli.declarations import command, group, parse_duration, parse_size
 from impl.cli.http import CommandError
 from impl.cli.nodes import NodeId, wait_until
-from impl.cli.output import print_for_people, size, table
+from impl.cli.output import print_for_people, table
 from impl.cli.session import Session
 
 

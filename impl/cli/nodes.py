@@ -11,9 +11,10 @@ import typer
 from rich.table import Table
 
 from impl.api.admin.reports import ClusterStatus, NodeReport, NodeStatus
+from impl.base.units import size
 from impl.cli.declarations import command, group
 from impl.cli.http import Unavailable
-from impl.cli.output import size, state, table
+from impl.cli.output import state, table
 from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.host.progress import progress

@@ -14,9 +14,9 @@ import botocore.session
 import typer
 from botocore.configprovider import ConfiguredEndpointProvider
 
+from impl.base.units import duration, size
 from impl.cli.declarations import parse_duration, parse_size
 from impl.cli.http import CommandError
-from impl.cli.output import duration, size
 from impl.cli.program import warn
 from impl.config.tiers import Mode
 from impl.origin.definition import AccessKey, Origin
@@ -73,7 +73,7 @@ def _parameter(name: str, option: Option) -> inspect.Parameter:
         "url": Annotated[str | None, declare(metavar="URL")],
         "choice": Annotated[str | None, declare(metavar="NAME", parser=choose)],
         "boolean": Annotated[bool | None, declare()],
-        "duration": Annotated[float | None, declare(metavar="DURATION", parser=_parse_seconds)],
+        "duration": Annotated[float | None, declare(metavar="DURATION", parser=parse_seconds)],
         "rate": Annotated[int | None, declare(metavar="SIZE", parser=parse_size)],
         "rules": Annotated[list[str] | None, declare(metavar="PREFIX=MODE")],
         "token": Annotated[str | None, declare(metavar="FILE", parser=_digest_of_token)],
@@ -107,7 +107,8 @@ def _digest_of_token(path: str) -> str:
     return hashlib.sha256(token).hexdigest()
 
 
-def _parse_seconds(text: str) -> float:
+def parse_seconds(text: str) -> float:
+    """Return the seconds in a plain number, or in a duration such as `5m`."""
     return float(text) if re.fullmatch(r"[0-9]{1,12}(\.[0-9]+)?", text) else parse_duration(text)
 
 

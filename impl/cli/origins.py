@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Annotated, Final
 
 import botocore.session
@@ -9,14 +10,15 @@ import msgspec
 import typer
 from rich.table import Table
 
-from impl.api.admin.origins import Attachment, CacheStatus, Decision, Dropped, Flushed, Warmed
+from impl.api.admin.origins import Attachment, CacheStatus, Decision, Dropped, Flushed, PinStatus, Warmed
 from impl.api.native import api
+from impl.base.units import duration, size
 from impl.cli import origin_options as options
 from impl.cli.declarations import command, group
 from impl.cli.http import CommandError, NotFound, Unavailable
 from impl.cli.nodes import reports
 from impl.cli.origin_options import place_of, settings_of
-from impl.cli.output import size, table
+from impl.cli.output import moment, table
 from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.host.progress import progress
@@ -55,6 +57,7 @@ Wait = Annotated[
 ]
 RESOLVING = "to resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH; a refusal: retry, or drop"
 POLL_S: Final = 1.0
+NAMED_MAX: Final = 10
 
 app = group("Attach buckets to cloud buckets, and manage their cache.")
 
@@ -193,27 +196,29 @@ def list_origins(session: Session) -> None:
 
 @command(app, "origin status photos")
 def status(session: Session, bucket: AnyOrigin) -> None:
-    """Show how much of a bucket is cached, and how much traffic the cache has saved.
+    """Show whether a bucket's pins are ready for an outage, how much is cached, and how much traffic was saved.
 
     Saved is the traffic that the cache kept away from the origin. For example, if clients read 10 GB and the cache
     fetched 3 GB, it saved 7 GB. Warming counts as fetching. Each node counts from its last start. Exits with 1 if
-    anything is wrong.
+    a pin is not ready, or if anything else is wrong.
     """
     result = session.admin("GET", f"/buckets/{bucket}/cache", probe=True)
     found = msgspec.convert(result, CacheStatus)
     session.show(result, *(f"{name:<11} {value}" for name, value in _summary(found)), "", _nodes_table(found))
     is_blocked = _quarantined(found) or (found.transfer and found.transfer.obstacles)
-    raise typer.Exit(1 if is_blocked or found.silent or any(map(_trouble, found.nodes.values())) else 0)
+    is_ready = all(each.is_ready for each in found.pins)
+    raise typer.Exit(1 if is_blocked or not is_ready or found.silent or any(map(_trouble, found.nodes.values())) else 0)
 
 
 @command(app, "origin warm photos/2026/")
 def warm(session: Session, keys: Keys) -> None:
-    """Fetch objects into the cache. Exits with 1 if there are none, or if some cannot be read.
+    """Fetch objects into the cache, once. Exits with 1 if some cannot be read, or have not stayed in the cache.
 
     Warming stops when you interrupt the command. If you run it again, data that is already cached is not fetched.
+    The objects may be evicted later. To keep them, use `amberio origin pin`.
     """
     bucket, prefix = _split(keys)
-    objects = size_bytes = skipped = 0
+    objects = size_bytes = skipped = missing = 0
     cursor = None
     with progress(f"warming {keys}") as shown:
         while True:
@@ -223,32 +228,68 @@ def warm(session: Session, keys: Keys) -> None:
             size_bytes += step.size_bytes
             skipped += len(step.skipped)
             warn(*(f"{key}: {reason}" for key, reason in step.skipped.items()))
+            warn(*[f"{key}: {reason}" for key, reason in step.missing.items()][: max(NAMED_MAX - missing, 0)])
+            missing += len(step.missing)
             shown.update(f"warming {keys}: {objects:,} objects, {size(size_bytes)}")
             if (cursor := step.next_cursor) is None:
                 break
-    session.show(
-        {"objects": objects, "size_bytes": size_bytes, "skipped": skipped},
-        f"{objects:,} warmed ({size(size_bytes)}), {skipped:,} skipped",
-    )
-    if not objects and not skipped:
+    if not (objects or skipped or missing):
         warn(f"no key of {bucket} begins with {prefix!r}; the cache now knows this prefix as empty")
-    raise typer.Exit(1 if skipped else 0)
+    outcome = f"{objects:,} warmed ({size(size_bytes)}), {skipped:,} skipped"
+    if missing:
+        outcome = (
+            f"NOT WARM: {objects:,} fetched ({size(size_bytes)}), {skipped:,} skipped, {missing:,} not in the cache"
+        )
+        outcome += "; the cache may be too small" if missing > skipped else ""
+    session.show({"objects": objects, "size_bytes": size_bytes, "skipped": skipped, "missing": missing}, outcome)
+    raise typer.Exit(1 if skipped or missing else 0)
 
 
-@command(app, "origin pin models/current/")
-def pin(session: Session, keys: Keys) -> None:
-    """Protect cached objects from eviction. Pinning fetches nothing; use `amberio origin warm` for that."""
-    _set_pin(session, *_split(keys), is_pinned=True)
+@command(app, "origin pin models/current/ --wait", "origin pin photos/train/ --copies 3 --interval 1h")
+def pin(
+    session: Session,
+    keys: Keys,
+    copies: Annotated[
+        int | None, typer.Option(min=1, help="Keep each byte on this many nodes. The default is 2 in a cluster.")
+    ] = None,
+    interval: Annotated[
+        float | None,
+        typer.Option(
+            metavar="DURATION",
+            parser=options.parse_seconds,
+            help="Compare the prefix with the origin this often. The default is 5m.",
+        ),
+    ] = None,
+    wait: Annotated[
+        bool, typer.Option(help="Wait until the pin is ready. Exit with 1 if it cannot get ready.")
+    ] = False,
+) -> None:
+    """Keep all objects below a prefix readable without the origin.
+
+    The command measures the prefix and reserves its space, or refuses if it does not fit. The cluster then fetches the
+    objects and follows their changes, even if you interrupt the command. Run it again to change a pin's settings.
+    """
+    bucket, prefix = _split(keys)
+    with progress(f"measuring {keys}") as shown:
+        result = session.admin(
+            "POST", f"/buckets/{bucket}/cache/pin", prefix=prefix, copies=copies, interval_s=interval
+        )
+        while (found := _pin_in(result, prefix)).is_fetching and wait:
+            shown.update(f"pinning {keys}: {_held(found)}; {found.reasons[-1]}")
+            time.sleep(POLL_S)
+            with suppress(Unavailable):
+                result = session.admin("GET", f"/buckets/{bucket}/cache")
+    session.show(result, *_pin_lines(bucket, found))
+    raise typer.Exit(1 if wait and not found.is_ready else 0)
 
 
 @command(app, "origin unpin models/current/")
 def unpin(session: Session, keys: Keys) -> None:
     """Remove a pin, so that its objects can be evicted from the cache again."""
     bucket, prefix = _split(keys)
-    found = msgspec.convert(session.admin("GET", f"/buckets/{bucket}/cache"), CacheStatus)
-    if prefix not in found.origin.pins:
-        raise CommandError(f"there is no pin {bucket}/{prefix}; pinned: {_pins(found)}")
-    _set_pin(session, bucket, prefix, is_pinned=False)
+    _pin_in(session.admin("GET", f"/buckets/{bucket}/cache"), prefix)
+    result = session.admin("POST", f"/buckets/{bucket}/cache/pin", prefix=prefix, is_pinned=False)
+    session.show(result, f"{bucket}/{prefix} is no longer pinned")
 
 
 @command(app, "origin evict photos/2019/")
@@ -425,14 +466,31 @@ def _show_attachment(session: Session, result: object, wait: bool) -> None:
         )
 
 
-def _set_pin(session: Session, bucket: str, prefix: str, *, is_pinned: bool) -> None:
-    result = session.admin("POST", f"/buckets/{bucket}/cache/pin", prefix=prefix, is_pinned=is_pinned)
-    session.show(result, f"pinned: {_pins(msgspec.convert(result, CacheStatus))}")
+def _pin_in(result: object, prefix: str) -> PinStatus:
+    found = msgspec.convert(result, CacheStatus)
+    pins = {each.prefix: each for each in found.pins}
+    if prefix not in pins:
+        named = ", ".join(f"{found.bucket}/{each}" for each in pins)
+        raise CommandError(f"there is no pin {found.bucket}/{prefix}; pinned: {named or 'nothing'}")
+    return pins[prefix]
 
 
-def _pins(found: CacheStatus) -> str:
-    named = ", ".join(f"{found.bucket}/{prefix}" for prefix in found.origin.pins)
-    return f"{named} ({size(found.pinned_bytes)} cached)" if named else "nothing"
+def _held(found: PinStatus) -> str:
+    if not found.missing_objects:
+        return f"{found.objects:,} objects, {size(found.size_bytes)}"
+    objects, size_bytes = max(found.objects - found.missing_objects, 0), max(found.size_bytes - found.missing_bytes, 0)
+    return f"{objects:,} of {found.objects:,} objects, {size(size_bytes)} of {size(found.size_bytes)}"
+
+
+def _pin_lines(bucket: str, found: PinStatus) -> Iterator[str]:
+    yield f"{bucket}/{found.prefix} is {'ready' if found.is_ready else 'NOT READY'}: {_held(found)}"
+    copies = "1 copy" if found.copies == 1 else f"{found.copies} copies"
+    yield f"  {copies}, {size(found.reserved_bytes)} reserved on each node"
+    last = f"last at {moment(found.compared_ms)}" if found.compared_ms else "but not all keys have been yet"
+    yield f"  compared with the origin every {duration(found.interval_s)}, {last}"
+    yield from (f"  {reason}" for reason in found.reasons)
+    if found.warning:
+        yield f"  warning: {found.warning}"
 
 
 def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
@@ -444,7 +502,8 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
         yield "credentials", key.access_key_id if isinstance(key, StoredKey) else key.replace("environment", "nodes")
     if origin.scope == "bucket":  # reads and bodies are counted by attached bucket
         yield "cached", size(found.cached_bytes)
-        yield "pinned", _pins(found)
+        yield "pinned", size(found.pinned_bytes) if found.pins else "nothing"
+        yield from (("", line) for each in found.pins for line in _pin_lines(found.bucket, each))
         ratios = f"{found.hit_ratio or 0:.1%} of requests, {found.byte_hit_ratio or 0:.1%} of bytes"
         yield "hit ratio", "no reads yet" if found.hit_ratio is None else ratios
         yield "saved", f"{found.saved_requests:,} requests, {size(found.saved_bytes)}"

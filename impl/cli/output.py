@@ -18,7 +18,6 @@ from impl.host.progress import progress_hidden
 PIPE_COLUMNS: Final = 10_000
 """The width of output that does not go to a terminal. It is large, so that programs get whole lines."""
 _COLOURS: Final = {"healthy": "green", "accepted": "green", "degraded": "yellow", "draining": "yellow"}
-_UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
 
 
 def print_json(value: object) -> None:
@@ -49,20 +48,6 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
 
 def _cell(value: object) -> Text:
     return value if isinstance(value, Text) else Text("-" if value is None else printable(str(value)))
-
-
-def size(size_bytes: float) -> str:
-    """Format a number of bytes in binary units, such as `1.5 GiB`."""
-    power = min(max(int(size_bytes).bit_length() - 1, 0) // 10, len(_UNITS) - 1)
-    return f"{size_bytes / 1024**power:.{1 if power else 0}f} {_UNITS[power]}"
-
-
-def duration(time_s: float) -> str:
-    """Format seconds in the largest unit that divides them, such as `90s` or `5m`."""
-    for unit, unit_s in (("d", 86_400), ("h", 3600), ("m", 60)):
-        if time_s and not time_s % unit_s:
-            return f"{time_s // unit_s:.0f}{unit}"
-    return f"{time_s:.10g}s"
 
 
 def moment(time_ms: int) -> str:

@@ -49,7 +49,7 @@ async def open_origins(
         OriginRefused: The default origin is a directory that contains something other than an origin.
     """
     node, requests, store = Node(context, registers), registers.requests, open_store(context)
-    site, origins = SiteRegister(context, node), Origins(context, environment, node, unseal, store)
+    site, origins = SiteRegister(context, node), Origins(context, environment, node, unseal)
     was_there = origins.default is not None and await was_there_before(context, origins.default)
     if origins.default is not None and (directory := origins.default.location.directory):
         with suppress(OSError, OriginUnavailable):  # the directory may be mounted later

@@ -57,7 +57,7 @@ class Cache(Job):
         self.pages = Pages(context, self._calls, read_budget)
         self._provisional = ProvisionalItems(self.pages, store)
         self.written = WrittenPages(self._provisional, origins, context.random)
-        self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced, context.tracer)
+        self.blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced, context.tracer)
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
         trace = IndexTrace(events, context.random)
         self.index = Index(Terms(context, registers), self._calls, trace, context.random)
@@ -117,11 +117,11 @@ class Cache(Job):
     async def _respond_about_pages(self, call: calls.PagesCall) -> object:
         match call:
             case calls.ReadPages():
-                return await self._blocks.read(call)
+                return await self.blocks.read(call)
             case calls.PeekPages():
-                return await self._blocks.peek(call)
+                return await self.blocks.peek(call)
             case calls.PutPages():
-                await self._blocks.put(call)
+                await self.blocks.put(call)
             case _:
                 return await self._provisional.respond(call)
         return None
@@ -131,7 +131,7 @@ class Cache(Job):
             return found
         body = body_of(call.key, found.description)
         is_ours = self.pages.nodes_for(body, 0)[0] == self._calls.node_id
-        return replace(found, body=await self._blocks.small_body(body)) if is_ours else found
+        return replace(found, body=await self.blocks.small_body(body)) if is_ours else found
 
     async def _respond_as_replica(self, call: calls.ReplicaCall) -> object:
         match call:

@@ -33,7 +33,6 @@ from impl.origin.definition import (
     StoredKey,
     origin_of,
 )
-from impl.origin.disk.store import CacheStore
 from impl.origin.environment import OriginEnvironment
 
 PROBE_S: Final = 5.0
@@ -54,7 +53,6 @@ class Origins(Job):
         environment: OriginEnvironment,
         registers: ObjectWriter,
         unseal: Unseal,
-        store: CacheStore,
     ) -> None:
         self._clock = context.clock
         self.connector = Connector(environment, context.clock, context.random)
@@ -63,10 +61,12 @@ class Origins(Job):
         self._registers = registers
         self._unseal = unseal
         self._directories = context.directories
-        self._store = store
         self.links: dict[str, OriginLink] = {}
         self.event_queues: dict[str, str] = {}
-        """The URL of each bucket's event queue, as of the last call of `note_queue`."""
+        """The URL of each bucket's event queue, as of the last call of `note`."""
+        self.pinned: set[str] = set()
+        """The buckets that have pins, as of the last call of `note`."""
+        self.is_any_attached = asyncio.Event()
 
     def taken_locations(self) -> Iterator[tuple[str, Location]]:
         """Yield (description, location) for the default origin and each disk, to check new origins for overlaps."""
@@ -88,13 +88,14 @@ class Origins(Job):
         """
         if bucket == ALL_BUCKETS:
             return self.default
-        if (origin := origin_of(await self._registers.head(BUCKETS_START + bucket))) is not None:
-            self._store.pin(origin.id, origin.pins)
-        self.note_queue(bucket, origin)
+        self.note(bucket, origin := origin_of(await self._registers.head(BUCKETS_START + bucket)))
         return origin
 
-    def note_queue(self, bucket: str, origin: Origin | None) -> None:
-        """Update `event_queues` from the origin that a bucket's register has just shown, or None if it has none."""
+    def note(self, bucket: str, origin: Origin | None) -> None:
+        """Record the origin that a bucket's register has just shown, or None if it has none, for background jobs."""
+        if origin is not None:
+            self.is_any_attached.set()
+        (self.pinned.add if origin and origin.pins else self.pinned.discard)(bucket)
         if origin is not None and origin.event_queue_url:
             self.event_queues[bucket] = origin.event_queue_url
         else:

@@ -6,6 +6,7 @@ register, so that both change atomically. The configuration's section `archive` 
 """
 
 import posixpath
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final, Literal, get_args
 
@@ -13,6 +14,8 @@ import msgspec
 
 from impl.base.model import CONTROL_START, Head, attribute
 from impl.config.tiers import KMS, Mode, ModeRule, OriginEncryption
+from impl.protocol.key_ranges import only
+from impl.protocol.pins import covers
 
 ATTRIBUTE: Final = "origin"
 REGION: Final = "[A-Za-z0-9_-]{1,63}"
@@ -113,6 +116,18 @@ class AccessKey(msgspec.Struct, frozen=True):
         return f"AccessKey({self.access_key_id})"
 
 
+class Pin(msgspec.Struct, frozen=True):
+    """A prefix whose objects the cluster keeps readable without the origin (docs/operate/pins.md)."""
+
+    prefix: str
+    copies: int = 2
+    """The number of nodes that hold each byte. A cluster with fewer nodes has one copy on each."""
+    interval_s: float = 300.0
+    """The time after which the prefix is compared with the origin again."""
+    reserved_bytes: int = 0
+    """The space that the pin has reserved on each node. It may grow into space that no other pin has reserved."""
+
+
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """An origin: where it is, how the cluster uses it, and what it was found to support."""
 
@@ -171,7 +186,9 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     download_bytes_per_s: int = 0
     """The maximum rate at which each node reads from the origin, or 0 for no limit."""
     pins: tuple[str, ...] = ()
-    """The prefixes of keys that are evicted only if nothing else is left."""
+    """The pinned prefixes."""
+    pin_settings: tuple[Pin, ...] = ()
+    """The settings of the pins. A pin that release 0.1 has made has none, and gets the defaults."""
     accepts_ignored_conditions: bool = False
     """Whether an operator has allowed an exclusive mode although the origin ignores conditions of shipments."""
     exclusive_since_ms: int = 0
@@ -185,6 +202,18 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether a move or a detach has put all objects in place, and only has to release the former origin."""
     lag_s_max: float = 0.0
     """The age of the oldest unshipped write above which writes in `write_back` mode are refused, or 0 for no limit."""
+
+    @property
+    def all_pins(self) -> list[Pin]:
+        """The pins with their settings. Release 0.1 allowed a pin inside another one, and such a pin is left out."""
+        settings = {pin.prefix: pin for pin in self.pin_settings}
+        outer = (one for one in self.pins if not one.startswith(tuple(other for other in self.pins if other != one)))
+        return [settings.get(prefix, Pin(prefix)) for prefix in outer]
+
+    @property
+    def expires_in_outage(self) -> bool:
+        """Whether cached objects and lists get 503 after the TTL while the origin is unreachable."""
+        return self.is_shared and not self.serves_stale
 
     @property
     def after_transfer(self) -> "Origin | None":
@@ -239,6 +268,15 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     def is_shared(self) -> bool:
         """Whether the origin is in shared mode, in which it orders all writes and others may write there too."""
         return self.mode == "shared"
+
+    def with_pins(self, pins: Iterable[Pin]) -> "Origin":
+        """Return this origin with these pins and no others."""
+        ordered = tuple(sorted(pins, key=lambda pin: pin.prefix))
+        return msgspec.structs.replace(self, pins=tuple(pin.prefix for pin in ordered), pin_settings=ordered)
+
+    def is_pinned(self, key: str) -> bool:
+        """Return whether a pin covers a key."""
+        return any(covers(prefix, only(key)) for prefix in self.pins)
 
     def may_mistake(self, key: str) -> bool:
         """Return whether the origin might take this key for another. Such keys would evade policies, and are refused.

@@ -7,6 +7,7 @@ from impl.origin.exclusive.backlog import Backlogs
 from impl.origin.exclusive.tiering import Tiering
 from impl.origin.pages import calls
 from impl.origin.pages.calls import Key, NodeCalls, NodeReport, OriginCall
+from impl.origin.pins.service import Pins
 
 
 class CacheService:
@@ -15,7 +16,8 @@ class CacheService:
     It serves buckets in any mode. `cache` is this node's own cache.
     """
 
-    def __init__(self, context: NodeContext, cache: Cache, backlogs: Backlogs, tiering: Tiering) -> None:
+    def __init__(self, context: NodeContext, cache: Cache, backlogs: Backlogs, tiering: Tiering, pins: Pins) -> None:
+        self.pins = pins
         self.cache = cache
         self._backlogs = backlogs
         self._tiering = tiering
@@ -62,6 +64,8 @@ class CacheService:
                 return await self._backlogs.respond(call)
             case calls.ListShipments():
                 return await self._tiering.running.respond(call)
+            case _ if isinstance(call, calls.PinCall):
+                return await self.pins.respond(call)
             case _:
                 return await self.cache.respond(call)
 
@@ -71,9 +75,8 @@ class CacheService:
             await cache.respond(calls.DropProvisional(call.prefix))
         elif link := cache.origins.links.get(call.prefix.bucket):
             link.cursors.clear()
-        origin = await cache.origins.of(call.prefix.bucket)
+        origin = await self.pins.holder.apply(call.prefix.bucket)
         if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
-            cache.store.pin(call.prefix.origin_id, ())
             if origin is None or origin.is_shared:  # after a move, the new origin goes on using the link
                 cache.origins.links.pop(call.prefix.bucket, None)
         elif not origin.is_shared:
@@ -83,13 +86,12 @@ class CacheService:
 
     async def _report(self, call: calls.Report) -> NodeReport:
         origins, store = self.cache.origins, self.cache.store
-        origin = await origins.of(call.bucket)
+        origin = await self.pins.holder.apply(call.bucket)
         if origin and origin.in_use and (call.probes or origins.link(call.bucket).needs_probe):
             await origins.probe(call.bucket, origin)
         usage, lag = await store.usage(call.origin_id), await self._tiering.lag_of(call.bucket)
         if origin and not origin.is_shared:
-            bodies = await self._tiering.usage_of(call.bucket)
-            usage = Usage(usage.cached_bytes + bodies.cached_bytes, usage.pinned_bytes + bodies.pinned_bytes)
+            usage = Usage(usage.cached_bytes + await self._tiering.usage_of(call.bucket), usage.pinned_bytes)
         used_bytes = max(store.used_bytes + store.reserved_bytes, usage.cached_bytes)
         link = origins.link(call.bucket)
         return NodeReport(link.traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag, link.queue_trouble)

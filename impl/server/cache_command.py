@@ -22,10 +22,10 @@ from botocore.exceptions import BotoCoreError
 from impl.access.credentials import Credential
 from impl.api.admin.origins import Attachment
 from impl.base.errors import AmberioError, ConfigError
+from impl.base.units import size
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
 from impl.cli.help import PlainCommand
-from impl.cli.output import size
 from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, warn
 from impl.cli.session import Session
 from impl.config.storage import DEFAULT_KEY

@@ -76,6 +76,7 @@ from impl.origin.exclusive.import_pass import ImportPass
 from impl.origin.exclusive.store import OriginStore
 from impl.origin.exclusive.tiering import Tiering
 from impl.origin.exclusive.transfer.transferrer import Transferrer
+from impl.origin.pins.service import Pins
 from impl.origin.service import CacheService
 from impl.protocol.operations import Delete, Mark, Write
 from impl.server.components import ADMIN_ENDPOINTS, ADMIN_SECTIONS, open_log, s3_operations, tables
@@ -220,7 +221,7 @@ class Server(Collector):
         guards: CheckpointGuards = checkpoints if checkpoints.is_enabled else NoCheckpoint()
 
         self.tiering = tiering = _build_tiering(origins, guards)
-        self.caches = CacheService(context, origins.cache, origins.backlogs, tiering)
+        self.caches = CacheService(context, origins.cache, origins.backlogs, tiering, Pins(origins, tiering))
         self.import_pass = ImportPass(context, origins.resolver, tiering.lookup, requests.coordinator)
         store, before_logging = (
             OriginStore(context, registers, tiering, guards.before_response),
@@ -376,6 +377,7 @@ class Server(Collector):
         return (
             JobGroup(self.checkpoints, self.dry_runs, is_enabled=settings.is_recoverable),
             self.transfers,
+            self.caches.pins,
             EventQueues(self.node, self.origins.cache, runtime.context.clock),
             services.lifecycle,
             services.access_logs,

@@ -1,5 +1,6 @@
 """The section of the admin API for origins of all modes, and for what the cluster caches of them."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Annotated, Final, Literal
@@ -14,11 +15,12 @@ from impl.api.http import arguments
 from impl.api.http.exchange import Request
 from impl.base.errors import InvalidArgument, NeverWritten
 from impl.base.model import version_path
+from impl.base.units import duration
 from impl.node.versions.reading import versions_of
-from impl.origin.definition import ALL_BUCKETS, AccessKey, Detachment, Location, Origin, origin_of
+from impl.origin.definition import ALL_BUCKETS, AccessKey, Detachment, Location, Origin, Pin, origin_of
 from impl.origin.interface import Lag, ShippingOperations
 from impl.origin.options import OriginOptions, edited
-from impl.origin.pages.calls import Key, NodeReport
+from impl.origin.pages.calls import Key, NodeReport, Readiness
 from impl.origin.service import CacheService
 from impl.services.buckets import warming
 from impl.services.buckets.origins import Attachments, NewCredentials
@@ -27,7 +29,6 @@ from impl.services.buckets.transfers import TransferProgress, Transfers
 from impl.services.registers import walk
 from impl.services.rules.bucket import START
 
-PINS_BYTES_MAX: Final = 8192
 REFUSED_MAX: Final = 100
 """The maximum number of refused paths that one `ShippingStatus` lists. Its field `quarantined` counts them all."""
 
@@ -84,9 +85,32 @@ class Warming(OfPrefix, frozen=True):
 
 
 class Pinning(OfPrefix, frozen=True):
-    """A request to pin a prefix in the cache or, if `is_pinned` is false, to unpin it."""
+    """A request to pin a prefix in the cache or, if `is_pinned` is false, to unpin it.
+
+    `copies` is the number of nodes that hold each byte (2), and `interval_s` the time between comparisons with the
+    origin (300). If the prefix is already pinned, a setting that is null keeps its value.
+    """
 
     is_pinned: bool = True
+    copies: Annotated[int, Meta(ge=1)] | None = None
+    interval_s: Annotated[float, Meta(ge=1, le=366 * 86_400)] | None = None
+
+
+class PinStatus(Readiness, frozen=True):
+    """The settings of a pin, whether it is ready for an outage of its origin, and what it lacks.
+
+    `is_fetching` is true while the cluster has something left to try. `objects` and `size_bytes` count the objects
+    below the pin, and the `missing_` fields those that lack a copy or metadata. `reasons` is empty if the pin is ready.
+    `compared_ms` is the time since which all keys have been compared with the origin, or null if some are unknown.
+    `reserved_bytes` is the space that the pin has reserved on each node. `warning` is set if the bucket's TTL would end
+    the service in an outage.
+    """
+
+    prefix: str
+    copies: int
+    interval_s: float
+    reserved_bytes: int
+    warning: str | None
 
 
 class Attachment(msgspec.Struct, frozen=True):
@@ -118,6 +142,7 @@ class CacheStatus(Attachment, frozen=True):
     nodes: dict[str, NodeReport]
     silent: dict[str, str]
     transfer: TransferProgress | None
+    pins: list[PinStatus] = []
 
 
 class Flushed(msgspec.Struct, frozen=True):
@@ -137,12 +162,14 @@ class Warmed(msgspec.Struct, frozen=True):
     """The result of one step of fetching objects into the cache.
 
     `objects` counts the objects that this step finished, and `size_bytes` the bytes that it covered. `skipped` maps
-    each key that could not be read to the reason. `next_cursor` is null after the last step.
+    each key that could not be read to the reason. The last steps check the result, and `missing` maps each key that is
+    not in the cache to the reason. `next_cursor` is null after the last step.
     """
 
     objects: int
     size_bytes: int
     skipped: dict[str, str]
+    missing: dict[str, str]
     next_cursor: str | None
 
 
@@ -281,8 +308,9 @@ class OriginsAdmin:
 
     @endpoint("GET", "/buckets/{bucket}/cache", "GetCacheStatus")
     async def status(self, params: StatusQuery) -> CacheStatus:
-        """Return a bucket's origin, how much of the bucket is cached, and how much traffic the cache has saved."""
+        """Return a bucket's origin, whether its pins are ready, how much is cached, and how much traffic was saved."""
         name, origin = await self._origin_of(params.bucket)
+        pins = await asyncio.gather(*(self._status_of(params.bucket, origin, pin) for pin in origin.all_pins))
         nodes, silent = await self._caches.reports(params.bucket, origin.id, probes=params.probe)
         traffic = [report.traffic for report in nodes.values()]
         reads, read_bytes = sum(each.reads for each in traffic), sum(each.read_bytes for each in traffic)
@@ -300,6 +328,7 @@ class OriginsAdmin:
             nodes=dict(sorted(nodes.items())),
             silent=silent,
             transfer=await self._transfers.progress(name),
+            pins=pins,
         )
 
     @endpoint("POST", "/buckets/{bucket}/cache/warm", "WarmCache")
@@ -310,24 +339,19 @@ class OriginsAdmin:
             position = msgspec.json.decode(params.cursor or "[]", type=warming.Position)
         except msgspec.DecodeError:
             raise InvalidArgument("cursor is not from an earlier step; leave it out to start again") from None
-        if origin.is_shared:
-            step = await warming.warm(self._caches.cache.shared(params.bucket, origin), params.prefix, position)
-        else:
-            step = await warming.warm_exclusive(self._node, params.bucket, origin, params.prefix, position)
+        step = await warming.warm(
+            self._node, self._caches, origin, Key(params.bucket, origin.id, params.prefix), position
+        )
         cursor = None if step.next is None else msgspec.json.encode(step.next).decode()
-        return Warmed(step.objects, step.size_bytes, step.skipped, cursor)
+        return Warmed(step.objects, step.size_bytes, step.skipped, step.missing, cursor)
 
     @endpoint("POST", "/buckets/{bucket}/cache/pin", "PinCache")
     async def pin(self, params: Pinning) -> CacheStatus:
-        """Pin or unpin a prefix. Data cached below a pin, now or later, is evicted only if nothing else is left."""
-
-        def edit(origin: Origin) -> Origin:
-            pins = {*origin.pins, params.prefix} if params.is_pinned else {*origin.pins} - {params.prefix}
-            if len(msgspec.json.encode(pins)) > PINS_BYTES_MAX:
-                raise InvalidArgument(f"the pins would have more than {PINS_BYTES_MAX} bytes; pin a common prefix")
-            return replace(origin, pins=tuple(sorted(pins)))
-
-        await self._attachments.change(params.bucket, edit)
+        """Pin or unpin a prefix. Pinning reserves the space of its objects, which the cluster then fetches."""
+        if params.is_pinned:
+            await self._attachments.pin(params.bucket, params.prefix, params.copies, params.interval_s)
+        else:
+            await self._attachments.unpin(params.bucket, params.prefix)
         return await self.status(StatusQuery(params.bucket))
 
     @endpoint("POST", "/buckets/{bucket}/cache/evict", "EvictCache")
@@ -376,6 +400,15 @@ class OriginsAdmin:
             "take-theirs": conflicts.take_theirs,
         }
         return ShippedResponse(path, await decide[params.decision](path))
+
+    async def _status_of(self, bucket: str, origin: Origin, pin: Pin) -> PinStatus:
+        readiness = await self._caches.pins.readiness(Key(bucket, origin.id, pin.prefix))
+        settings = replace(pin, copies=min(pin.copies, len(self._node.members())))
+        warning = (
+            f"in an outage, reads get 503 once the last comparison is older than the TTL of {duration(origin.ttl_s)}; "
+            f"to keep serving, run `amberio origin change {bucket} --serve-stale`"
+        )
+        return PinStatus(**asdict(settings), **asdict(readiness), warning=warning if origin.expires_in_outage else None)
 
     async def _origin_of(self, bucket: str) -> tuple[str, Origin]:
         """Return the name under which transfers know an origin, and the origin. `bucket` may be ALL_BUCKETS."""

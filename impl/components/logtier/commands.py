@@ -7,9 +7,10 @@ from typing import Annotated
 import typer
 
 from impl.base.environment import RealClock, RealRandom
+from impl.base.units import size
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
-from impl.cli.output import print_for_people, print_json, size, table
+from impl.cli.output import print_for_people, print_json, table
 from impl.cli.program import Config, load_settings, warn
 from impl.cli.session import Session
 from impl.components.logtier import opening, recovery

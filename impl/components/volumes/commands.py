@@ -6,9 +6,10 @@ from typing import Annotated, Any
 
 import typer
 
+from impl.base.units import size
 from impl.cli.declarations import command, group, parse_size, subgroup
 from impl.cli.http import CommandError
-from impl.cli.output import moment, size, table
+from impl.cli.output import moment, table
 from impl.cli.session import Session
 from impl.components.volumes.transfer import Backups, Format, download, pieces_of, read_image, upload, write_image
 from impl.host.progress import progress

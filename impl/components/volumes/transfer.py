@@ -14,8 +14,8 @@ from typing import Any, BinaryIO
 import botocore.session
 import msgspec
 
+from impl.base.units import size
 from impl.cli.http import CommandError
-from impl.cli.output import size
 from impl.cli.session import Session
 from impl.components.volumes.log.journal import BLOCK_BYTES, SECTOR_BYTES
 from impl.components.volumes.operations import CONTENT_BYTES_MAX, Delta, DeltaPiece

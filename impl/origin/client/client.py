@@ -1,14 +1,23 @@
 """The client that sends all requests to S3 origins: signed, counted, and within their bandwidth."""
 
-from collections.abc import AsyncIterator
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
 from impl.base.environment import Clock
-from impl.base.errors import AmberioError, NotAtOrigin, OriginError, OriginRefused, OriginUnavailable, RangeNotAtOrigin
+from impl.base.errors import (
+    AmberioError,
+    NotAtOrigin,
+    OriginError,
+    OriginRefused,
+    OriginThrottled,
+    OriginUnavailable,
+    RangeNotAtOrigin,
+)
 from impl.base.requester import current_read
 from impl.origin.client.exchange import EXCHANGE
 from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, bursts
@@ -21,6 +30,9 @@ RETRY_DELAYS_S: Final = (0.0, 0.1)
 HEADS_MAX: Final = 3
 DENIALS: Final = (401, 403)
 PIECE_BYTES: Final = 64 * 1024
+THROTTLED_DELAYS_S: Final = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0)
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -162,6 +174,18 @@ class OriginClient:
         if piece:
             await self.link.up.spend(len(piece), self.origin.upload_bytes_per_s)
             self.link.traffic.sent_bytes += len(piece)
+
+
+async def patiently(work: Callable[[], Awaitable[T]]) -> T:
+    """Return the result of some work, which is repeated after each of THROTTLED_DELAYS_S while the origin throttles it.
+
+    This is for an operator's commands. A client gets the origin's SlowDown, and backs off by itself.
+    """
+    for delay_s in THROTTLED_DELAYS_S:
+        with suppress(OriginThrottled):
+            return await work()
+        await asyncio.sleep(delay_s)
+    return await work()
 
 
 async def _in_pieces(body: bytes) -> AsyncIterator[bytes]:

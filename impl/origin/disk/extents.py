@@ -1,7 +1,7 @@
 """The plain files that hold the cache's large items, each named by the id of its row in `file.py`. All calls block.
 
-Nothing here is synced. After a power cut, a file may be missing or torn, or may belong to an earlier row with the same
-id. The checksums in the row reveal all of these cases.
+Only the files of pins are synced. After a power cut, any other file may be missing or torn, or may belong to an earlier
+row with the same id. The checksums in the row reveal all of these cases.
 """
 
 from collections.abc import Iterator
@@ -31,6 +31,14 @@ class ExtentFiles:
         """Create or replace the file of an item."""
         self._disk.write(self._path(item), content)
 
+    def write_durably(self, item: int, content: bytes) -> None:
+        """Create or replace the file of an item, so that it survives a power cut."""
+        self._disk.write_durably(self._path(item), [content])
+
+    def size_bytes(self, item: int) -> int | None:
+        """Return the size of an item's file, or None if it is missing."""
+        return self._disk.size_bytes(self._path(item))
+
     def read(self, item: int, span: range, checksums: bytes) -> bytes | None:
         """Return a range of bytes from an item's file, or None if they are unreadable or corrupt.
 
@@ -51,9 +59,16 @@ class ExtentFiles:
             self._disk.remove(self._path(item))
 
     def items(self) -> Iterator[int]:
-        """Yield the id of each item that has a file. Each directory is listed only when the iteration reaches it."""
+        """Yield the id of each item that has a file, and delete the temporary files of interrupted writes.
+
+        Each directory is listed only when the iteration reaches it.
+        """
         for directory in self._directories:
-            yield from (int(name) for name in self._disk.names(directory) if name.isdecimal())
+            for name in self._disk.names(directory):
+                if name.isdecimal():
+                    yield int(name)
+                elif name.endswith(".tmp"):
+                    self._disk.remove_all(directory / name)
 
     def _path(self, item: int) -> Path:
         return self._directories[item % DIRECTORIES] / str(item)

@@ -12,11 +12,15 @@ fraction of a use. So a scan by small ranges is one use, and a page in occasiona
 queues are an index, so eviction reads no more than it needs. The limit includes all of SQLite's overhead.
 
 The entries of the index have a queue of their own, because the loss of one entry sends a whole list to the origin.
-They are evicted only beyond their share of the limit, or in favour of pinned items that would not fit otherwise. The
-share does not shrink when unshipped writes take the space, because an outage is when the index is needed most.
+They are evicted only beyond their share of the limit. The share does not shrink when unshipped writes take the space,
+because an outage is when the index is needed most.
+
+Each pin has a queue too, with the items that it *holds*. Those are never evicted, and survive a power cut. An entry
+below a pin is held at the latest when it would be evicted. An absence is merged into the entry before it instead, so
+that requests for missing keys take none of the pin's space. Every other loss below a pin is recorded in a `ChangeLog`.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from enum import IntEnum
 from itertools import islice
@@ -27,6 +31,10 @@ import msgspec
 import xxhash
 
 from impl.origin.disk.extents import ExtentFiles, checksums_of, disk_bytes
+from impl.origin.disk.pins import ChangeLog, PinSpace, Reservation
+from impl.protocol.cache import Entry
+from impl.protocol.key_ranges import KeyRange, below, only
+from impl.protocol.pins import keys_of, merged
 
 FILE_PAGE_BYTES: Final = 8192
 LOG_BYTES: Final = 8 * 1024 * 1024
@@ -56,7 +64,7 @@ create index if not exists queues on items(queue, position);
 create index if not exists entries on items(origin, version, key) where start < 0;
 create table if not exists contents(id integer primary key, checksum integer, value blob);
 create table if not exists ghosts(position integer primary key, digest integer unique);
-create table if not exists pins(origin text primary key, prefixes blob);
+create table if not exists reservations(queue integer primary key, bucket text, origin text, prefix blob, size integer);
 create table if not exists totals(
     origin text, queue integer, items integer, size integer, file_size integer, primary key(origin, queue))
     without rowid;
@@ -113,12 +121,32 @@ class Usage(msgspec.Struct, frozen=True):
     pinned_bytes: int = 0
 
 
+class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Consecutive cached bytes of one `Name.version` of a key. If a pin holds them, they are a whole block."""
+
+    key: str
+    version: str
+    start: int
+    length: int
+    is_held: bool
+
+
 class _Queue(IntEnum):
     SMALL = 0
     MAIN = 1
-    PINNED = 2
     INDEX = 3
-    PINNED_INDEX = 4
+    FIRST_PIN = 5
+
+
+_FORMER_QUEUES: Final = "2, 4"
+"""The queues in which earlier releases kept pinned items, without syncing them."""
+_UNHELD: Final = f"iif(start < 0, {_Queue.INDEX:d}, {_Queue.MAIN:d})"
+_decode_entry: Final = msgspec.msgpack.Decoder(Entry).decode
+
+
+def held_size_bytes(key: str, length: int) -> int:
+    """Return the space that a pin is charged for a block. It allows for the unused rest of a page of the disk."""
+    return length + min(length, FILE_PAGE_BYTES // 2) + 2 * (len(key.encode()) + ROW_BYTES)
 
 
 class CacheFile:
@@ -128,7 +156,8 @@ class CacheFile:
     after which the caller must delete the database.
     """
 
-    def __init__(self, connection: apsw.Connection, files: ExtentFiles, row_bytes_max: int) -> None:
+    def __init__(self, connection: apsw.Connection, files: ExtentFiles, row_bytes_max: int, changes: ChangeLog) -> None:
+        self._changes = changes
         self._files = files
         self._row_bytes_max = row_bytes_max
         self._unswept = files.items()
@@ -144,12 +173,17 @@ class CacheFile:
         connection.pragma("journal_size_limit", 2 * LOG_BYTES)
         with connection:
             self._execute(_SCHEMA)
+            self._execute(f"update items set queue = {_UNHELD} where queue in ({_FORMER_QUEUES})")
+        connection.create_scalar_function("is_pinned", self._is_pinned_row)
         last = "select coalesce(max(position), 0) from items where queue = ?"
         self._position = max(self._value(last, queue) for queue in _Queue)
-        self._pins = {
-            origin: msgspec.msgpack.decode(prefixes, type=tuple[bytes, ...])
-            for origin, prefixes in self._execute("select origin, prefixes from pins")
+        self._queues = {
+            Reservation(bucket, origin, prefix.decode(), size_bytes): queue
+            for queue, bucket, origin, prefix, size_bytes in self._execute("select * from reservations")
         }
+        self.pins = PinSpace()
+        """The space of the pins. The file counts what they hold, and its user sets their limits."""
+        self._has_unsynced_hold = False
         self.evicted_bytes = 0
         self.is_swept = False
         self.trouble: str | None = None
@@ -163,7 +197,7 @@ class CacheFile:
     def usage(self, origin: str) -> Usage:
         """Return the cached and the pinned bytes of the origin with this id."""
         sizes = dict(self._execute("select queue, size from totals where origin = ?", (origin,)))
-        return Usage(sum(sizes.values()), sizes.get(_Queue.PINNED, 0) + sizes.get(_Queue.PINNED_INDEX, 0))
+        return Usage(sum(sizes.values()), sum(sizes.get(queue, 0) for queue in self._queues.values()))
 
     def entry_up_to(self, name: Name) -> bytes | None:
         """Return the value of the last entry of a name's origin and kind whose key is not greater, or None."""
@@ -191,13 +225,20 @@ class CacheFile:
         self._measure()
         self.sync_removals()
 
-    def put_entry(self, name: Name, stop: bytes, value: bytes) -> None:
-        """Store an entry whose range of keys ends at `stop`. It is pinned if any key in the range is."""
-        self._insert(name, len(value), value, stop=stop)
+    def put_entry(self, name: Name, value: bytes) -> None:
+        """Store an entry. If it replaces the held entry of a pinned key, it is held too."""
+        queue = None
+        if self._queues and self._pin_of(name.origin, only(name.key.decode())):
+            queue = self._value(f"select queue from items where {_NAMED}", *name)
+        self._insert(name, len(value), value, queue=queue or _Queue.INDEX)
+        self._has_unsynced_hold = bool(self._queues)
 
-    def delete_entry(self, name: Name) -> None:
+    def delete_entry(self, name: Name, keys: KeyRange) -> None:
+        """Delete the entry for these keys."""
         self._execute(f"delete from items where {_NAMED}", name)
         self._has_unsynced_removal = True
+        if name.version == ENTRY:
+            self._log_change(name.origin, keys)
 
     def sync_removals(self) -> None:
         """Sync the file if a power cut could bring back a deleted or evicted entry (MustSync in Cache.tla)."""
@@ -205,7 +246,12 @@ class CacheFile:
             self._connection.pragma("synchronous", "full")
             self._execute("pragma user_version = 1")  # An empty transaction would sync nothing.
             self._connection.pragma("synchronous", "normal")
-            self._has_unsynced_removal = False
+            self._has_unsynced_removal = self._has_unsynced_hold = False
+
+    def sync_held(self) -> None:
+        """Sync the file if a power cut could lose an entry or a held block of a pin."""
+        self._has_unsynced_removal |= self._has_unsynced_hold
+        self.sync_removals()
 
     def has_pages(self, origin: str, key: bytes) -> bool:
         """Return whether any bytes of any version of a key are cached."""
@@ -272,35 +318,135 @@ class CacheFile:
         Returns:
             The bytes freed, and the `start` for the next call, which is None if nothing is left.
         """
-        wanted = f"queue not in ({_Queue.PINNED:d}, {_Queue.PINNED_INDEX:d})" if with_pages else "start < 0"
+        entry = f"(select value from contents where contents.id = items.id and version = '{ENTRY}')"
+        wanted = f"queue < {_Queue.FIRST_PIN:d} and not is_pinned(origin, key, {entry})" if with_pages else "start < 0"
+        if not with_pages:
+            self._log_change(origin, below(prefix.decode()))
         chosen = f"select id from items where {_BELOW} and {wanted} order by key limit ?"
         rows = self._delete(f"id in ({chosen})", origin, start, prefix + _ABOVE, limit)
         return sum(size for _, size in rows), max(rows)[0] if len(rows) == limit else None
 
-    def pin(self, origin: str, prefixes: tuple[bytes, ...]) -> None:
-        """Replace an origin's pinned key prefixes. Pinned items are evicted only if nothing else is left."""
-        if prefixes == (before := self._pins.get(origin, ())):
-            return
+    def reserve(self, bucket: str, pins: Collection[Reservation]) -> None:
+        """Replace a bucket's pins. The items of a removed pin go to the pin that covers it, or may be evicted again."""
+        removed = [pin for pin in self._queues if pin.bucket == bucket and pin not in pins]
         with self._connection:
-            unpinned = f"iif(start < 0, {_Queue.INDEX:d}, {_Queue.MAIN:d})"
-            pinned = f"iif(start < 0, {_Queue.PINNED_INDEX:d}, {_Queue.PINNED:d})"
-            for queue, moved in ((unpinned, sorted({*before} - {*prefixes})), (pinned, prefixes)):
-                move = f"update items set queue = {queue} where queue != {queue} and"
-                first_entry = f"select id from {_ENTRIES} and key <= ? order by key desc limit 1"
-                for prefix in moved:
-                    self._execute(f"{move} {_BELOW}", (origin, prefix, prefix + _ABOVE))
-                    for key in _first_keys(prefix):
-                        self._execute(f"{move} id = ({first_entry})", (origin, ENTRY, key))
-            self._execute("replace into pins values(?, ?)", (origin, msgspec.msgpack.encode(prefixes)))
-        self._pins[origin] = prefixes
+            for pin in sorted({*pins} - self._queues.keys()):
+                self._queues[pin] = queue = max((_Queue.FIRST_PIN - 1, *self._queues.values())) + 1
+                row = (queue, bucket, pin.origin, pin.prefix.encode(), pin.size_bytes)
+                self._execute("insert into reservations values(?, ?, ?, ?, ?)", row)
+                for keys in keys_of(pin.prefix):
+                    self._changes.add(pin.origin, keys)
+            for old in removed:
+                heirs = (
+                    self._queues[pin] for pin in pins if pin.origin == old.origin and old.prefix.startswith(pin.prefix)
+                )
+                queue = self._queues.pop(old)
+                self._execute(f"update items set queue = {next(heirs, _UNHELD)} where queue = ?", (queue,))
+                self._execute("delete from reservations where queue = ?", (queue,))
+        self._has_unsynced_removal = True
+        self.sync_removals()
+        self._measure()
 
-    def pin_body(self, entry: Name, etag: str | None, *, is_current: bool) -> None:
-        """If an entry's key is pinned, protect its pages with this ETag, or release them if they are not current."""
-        if etag and entry.key.startswith(self._pins.get(entry.origin, ())):
-            self._execute(
-                "update items set queue = ?1 where queue != ?1 and origin = ? and key = ? and version between ? and ?",
-                (_Queue.PINNED if is_current else _Queue.SMALL, entry.origin, entry.key, f"{etag} ", f"{etag}!"),
-            )
+    def hold(self, name: Name, content: bytes) -> str:
+        """Store a whole block for its pin, and return "", or the reason for a refusal. Call `sync_held` afterwards."""
+        key, block = name.key.decode(), (*name, name.start + len(content))
+        if (pin := self._pin_of(name.origin, only(key))) is None:
+            return "the key is not pinned"
+        if self._value(f"select queue from items where {_NAMED}", *name) == self._queues[pin]:
+            return ""
+        if (size_bytes := held_size_bytes(key, len(content))) > self.pins.free_bytes(pin):
+            return "the pin has no space left"
+        self._delete(_OVERLAPPING, *block)
+        is_large = len(content) > self._row_bytes_max
+        value, file_bytes = (checksums_of(content), disk_bytes(content)) if is_large else (content, 0)
+        try:
+            with self._connection:
+                item = self._insert(name, len(content), value, file_bytes, self._queues[pin])
+                self._execute("update items set size = ? where id = ?", (size_bytes, item))
+                if is_large:
+                    self._files.write_durably(item, content)
+        except OSError as error:
+            return f"its disk has failed: {error.strerror}"
+        self._has_unsynced_hold = True
+        self._measure()
+        return ""
+
+    def hold_entries(self, origin: str, keys: Sequence[str]) -> list[str]:
+        """Hold the entries that begin at those of some keys that are pinned. Return the keys that do not fit."""
+        pins = ((key, self._pin_of(origin, only(key))) for key in keys)
+        return [key for key, pin in pins if pin and not self._hold_entry(pin, Name(origin, key.encode()))]
+
+    def release(self, origin: str, blocks: Sequence[Extent]) -> None:
+        """Make held blocks the next items to be evicted. Until then, readers of a replaced object can finish."""
+        with self._connection:
+            for block in blocks:
+                name = Name(origin, block.key.encode(), block.version, block.start)
+                self._execute(
+                    f"update items set queue = {_Queue.SMALL:d}, position = 0, hit_bytes = 0 where {_NAMED}", name
+                )
+                self._log_change(origin, only(block.key))
+        self._has_unsynced_hold = True  # A held row must not come back after its file has been reused.
+        self.sync_held()
+        self._measure()
+
+    def extents(self, origin: str, keys: KeyRange, limit: int) -> tuple[list[Extent], str]:
+        """Return the extents of up to `limit` keys of a range, and the key before which the result is complete.
+
+        An extent whose file has disappeared is deleted, and left out.
+        """
+        of_range, start, stop = f"from items where {_BELOW} and start >= 0", keys.start.encode(), keys.stop.encode()
+        stop = (
+            self._value(f"select distinct key {of_range} order by key limit 1 offset ?", origin, start, stop, limit)
+            or stop
+        )
+        query = f"select id, file_size, key, version, start, length, queue {of_range}"
+        rows: list[Any] = self._execute(query, (origin, start, stop)).fetchall()
+        found = []
+        for item, has_file, key, version, at, length, queue in rows:
+            if has_file and self._files.size_bytes(item) != length:
+                self._delete("id = ?", item)
+            else:
+                found.append(Extent(key.decode(), version, at, length, queue >= _Queue.FIRST_PIN))
+        return found, stop.decode()
+
+    def _pin_of(self, origin: str, keys: KeyRange) -> Reservation | None:
+        return next((pin for pin in self._queues if pin.covers(origin, keys)), None)
+
+    def _is_pinned_row(self, *row: Any) -> bool:
+        origin, key, entry = row
+        return bool(self._queues and self._pin_of(origin, _decode_entry(entry) if entry else only(key.decode())))
+
+    def _log_change(self, origin: str, keys: KeyRange) -> None:
+        if self._queues and self._pin_of(origin, keys):
+            self._changes.add(origin, keys)
+
+    def _hold_entry(self, pin: Reservation, name: Name, *, must_fit: bool = True) -> bool:
+        item, queue, size_bytes = self._value(f"select id, queue, size from items where {_NAMED}", *name)
+        if queue == _Queue.INDEX:
+            if must_fit and size_bytes > self.pins.free_bytes(pin, for_entry=True):
+                return False
+            self._execute("update items set queue = ? where id = ?", (self._queues[pin], item))
+            self._has_unsynced_hold = True
+            self._measure_pins()
+        return True
+
+    def _spares_entry(self, name: Name) -> bool:
+        """Merge or hold an entry that is about to be evicted if a pin needs it, and return whether that was done."""
+        if not self._queues or name.version != ENTRY or not (value := self.entry_up_to(name)):
+            return False
+        if (pin := self._pin_of(name.origin, entry := _decode_entry(value))) is None:
+            return False
+        if entry.start <= pin.prefix:  # A pin has at most two such entries.
+            return self._hold_entry(pin, name, must_fit=False)
+        before = f"select key, checksum, value from {_ENTRIES} and key < ? order by key desc limit 1"
+        row = self._value(before, name.origin, ENTRY, name.key)
+        if row and (both := merged(_decode_entry(self._checked(name, *row)), entry)):
+            self.put_entry(Name(name.origin, row[0]), msgspec.msgpack.encode(both))
+            self._delete(_NAMED, *name)
+        elif not self._hold_entry(pin, name):
+            self._changes.add(name.origin, entry)
+            return False
+        return True
 
     def _checked(self, name: Name, key: bytes, checksum: int, value: bytes) -> bytes:
         """Return an entry's value, or raise ValueError if it is damaged. An update must not overlook an entry."""
@@ -324,13 +470,8 @@ class CacheFile:
                 yield range(at, start)
             at = end
 
-    def _insert(self, name: Name, length: int, value: bytes, file_bytes: int = 0, stop: bytes = b"") -> int:
-        pins = self._pins.get(name.origin, ())
-        if name.key.startswith(pins) or any(name.key <= key < stop for pin in pins for key in _first_keys(pin)):
-            queue = _Queue.PINNED_INDEX if name.start < 0 else _Queue.PINNED
-        elif name.start < 0:
-            queue = _Queue.INDEX
-        else:
+    def _insert(self, name: Name, length: int, value: bytes, file_bytes: int = 0, queue: int | None = None) -> int:
+        if queue is None:
             was_ghost = self._value("delete from ghosts where digest = ? returning 1", _checksum(name))
             queue = _Queue.MAIN if was_ghost else _Queue.SMALL
         self._position += 1
@@ -355,14 +496,17 @@ class CacheFile:
     def _delete(self, condition: str, *bindings: int | str | bytes) -> list[tuple[bytes, int]]:
         """Delete items with their files. Returns their keys and sizes."""
         with self._connection:
-            query = f"delete from items where {condition} returning id, file_size, start < 0, key, size"
+            query = f"delete from items where {condition} returning id, file_size, start < 0, queue, origin, key, size"
             rows: list[Any] = self._execute(query, bindings).fetchall()
-            for item, has_file, is_entry, *_ in rows:
+            for item, has_file, is_entry, queue, origin, key, _ in rows:
+                if queue >= _Queue.FIRST_PIN and not is_entry:
+                    self._log_change(origin, only(key.decode()))
+                    self._has_unsynced_hold = True
                 self._has_unsynced_removal |= bool(is_entry)
                 if has_file:
                     self._files.remove(item)
         self._measure()
-        return [row[3:] for row in rows]
+        return [row[5:] for row in rows]
 
     def _sweep(self) -> None:
         items = list(islice(self._unswept, STEP_FILES_MAX))
@@ -378,6 +522,15 @@ class CacheFile:
         self.spare_bytes = self._value("pragma freelist_count") * FILE_PAGE_BYTES
         rows_bytes = self._value("pragma page_count") * FILE_PAGE_BYTES - self.spare_bytes
         self.used_bytes = rows_bytes + self._value("select coalesce(sum(file_size), 0) from totals")
+        self._measure_pins()
+
+    def _measure_pins(self) -> None:
+        if self._queues or self.pins.held_bytes:
+            sizes = self._queue_sizes()
+            self.pins = self.pins._replace(held_bytes={pin: sizes.get(queue, 0) for pin, queue in self._queues.items()})
+
+    def _queue_sizes(self) -> dict[int, int]:
+        return dict(self._execute("select queue, sum(size) from totals group by queue"))
 
     def _evict(self, limit_bytes: int, whole_bytes: int) -> list[Name]:
         evicted = []
@@ -391,6 +544,8 @@ class CacheFile:
                 requeued = (target, self._position, hits, item)
                 self._execute("update items set queue = ?, position = ?, hit_bytes = ? * length where id = ?", requeued)
                 continue
+            if self._spares_entry(Name(*name)):
+                continue
             self.evicted_bytes += size_bytes
             evicted.append(Name(*name))
             if queue is _Queue.SMALL:
@@ -399,17 +554,15 @@ class CacheFile:
         return evicted
 
     def _queue_to_shorten(self, whole_bytes: int) -> _Queue | None:
-        sizes = dict(self._execute("select queue, sum(size) from totals group by queue"))
-        small_bytes, main_bytes, pinned_bytes, index_bytes, pinned_index_bytes = (sizes.get(each, 0) for each in _Queue)
-        is_index_large = index_bytes + pinned_index_bytes > INDEX_SHARE * whole_bytes
-        displaces_pins = pinned_bytes and not small_bytes + main_bytes and self.used_bytes > whole_bytes
-        if index_bytes and (is_index_large or displaces_pins):
+        sizes = self._queue_sizes()
+        small_bytes, main_bytes, index_bytes = (
+            sizes.get(each, 0) for each in (_Queue.SMALL, _Queue.MAIN, _Queue.INDEX)
+        )
+        if index_bytes > INDEX_SHARE * max(whole_bytes - sum(self.pins.held_bytes.values()), 0):
             return _Queue.INDEX
         if small_bytes > SMALL_SHARE * (small_bytes + main_bytes):
             return _Queue.SMALL
-        if main_bytes or pinned_bytes:
-            return _Queue.MAIN if main_bytes else _Queue.PINNED
-        return _Queue.PINNED_INDEX if is_index_large else None
+        return _Queue.MAIN if main_bytes else None
 
     def _remember(self, name: Name) -> None:
         """Add an evicted name to the ghost queue, and trim that queue to the number of cached items."""
@@ -424,11 +577,3 @@ class CacheFile:
 def _checksum(name: Name, value: bytes = b"") -> int:
     """Return a 63-bit checksum of a name and a value, so that a damaged index cannot yield another item's bytes."""
     return xxhash.xxh3_64_intdigest(value, xxhash.xxh3_64_intdigest(msgspec.msgpack.encode(name))) >> 1
-
-
-def _first_keys(prefix: bytes) -> tuple[bytes, bytes]:
-    """Return the keys whose entries a pin protects even if they begin before its prefix.
-
-    For the prefix `a/` these are `a/` and `a`, because clients such as PyArrow read `a` before they list the folder.
-    """
-    return prefix, prefix.removesuffix(b"/")

@@ -1,12 +1,12 @@
 """The asynchronous store for a node's cached pages and entries. Recent pages are in memory, and all is in `file.py`.
 
-Operations take effect in the order of their calls, and never fail. Any item may be lost at any time, because the origin
-has it. But a replaced value must never come back, so the file is deleted after any error.
+Operations take effect in the order of their calls, and never fail. Any item that no pin holds may be lost at any time,
+because the origin has it. But a replaced value must never come back, so the file is deleted after any error.
 """
 
 import asyncio
 from collections import Counter, OrderedDict
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -21,7 +21,9 @@ from impl.base.environment import Disk
 from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.extents import ExtentFiles
-from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name, Usage
+from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Extent, Name, Usage
+from impl.origin.disk.pins import BLOCKS_SHARE, ENTRIES_SHARE, ChangeLog, PinSpace, Reservation
+from impl.protocol.key_ranges import only
 from impl.storage.layout import delete_cache, files_of
 
 UNRECORDED_HITS_MAX: Final = 4096
@@ -51,6 +53,11 @@ class CacheStore:
     ) -> None:
         self.limit_bytes = limit_bytes
         self.reserved_bytes = 0
+        self.dirty_bytes = 0
+        """The size of the node's unshipped writes, into whose space pins must not grow."""
+        self.pins = PinSpace()
+        """The space of the pins after the last operation. It has no pins until the file has been opened."""
+        self.changes = ChangeLog(advanced.cache_generations_max)
         self.used_bytes = 0
         self.evicted_bytes = 0
         self.trouble: str | None = None
@@ -66,7 +73,6 @@ class CacheStore:
         self._connection: apsw.Connection | None = None
         self._file: CacheFile | None = None
         self._is_used = self._has_more_to_free = self._is_closed = False
-        self._pins: dict[str, tuple[bytes, ...]] = {}
         self._recent: OrderedDict[Name, bytes] = OrderedDict()
         self._recent_bytes = self._puts = 0
         self._reading: dict[Name, object] = {}
@@ -119,7 +125,7 @@ class CacheStore:
         hit_bytes, self._hit_bytes = self._hit_bytes, Counter()
 
         def change(file: CacheFile) -> list[Name]:
-            fitting_bytes = file.used_bytes + file.spare_bytes + self._free_bytes()
+            fitting_bytes = self._limit_pins(file)
             wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
             step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
             evicted = file.change(values, hit_bytes, step_bytes, self.reserved_bytes)
@@ -160,11 +166,35 @@ class CacheStore:
         await self.put({})
         return dropped_bytes
 
-    def pin(self, origin: str, prefixes: Sequence[str]) -> None:
-        """Replace an origin's pinned key prefixes. Pinned items are evicted only if nothing else is left."""
-        if (encoded := tuple(prefix.encode() for prefix in prefixes)) != self._pins.get(origin):
-            self._pins = self._pins | {origin: encoded}  # a new one, as the thread may be reading the old
-            self._run(lambda file: file.pin(origin, encoded), None)
+    def is_pinned(self, origin: str, key: str) -> bool:
+        """Return whether a pin that this node knows covers a key."""
+        return any(pin.covers(origin, only(key)) for pin in self.pins.held_bytes)
+
+    async def reserve(self, bucket: str, pins: Set[Reservation]) -> None:
+        """Replace the pins of a bucket, durably. What a removed pin has held may then be evicted."""
+        if self._file is None:
+            await self.measure_pins()
+        if pins != {pin for pin in self.pins.held_bytes if pin.bucket == bucket}:
+            await self._run(lambda file: file.reserve(bucket, pins), None)
+            await self.put({})
+
+    async def measure_pins(self) -> PinSpace:
+        """Return the space of the pins after all earlier operations, given the free space of the disk."""
+        await self._run(self._limit_pins, 0)
+        return self.pins
+
+    async def hold(self, name: Name, content: bytes) -> str:
+        """Store a whole block durably, and protect it from eviction. Return the reason for a refusal, or ""."""
+        file, failed = self._file, "its cache has failed"
+        refusal = await self._run(partial(CacheFile.hold, name=name, content=content), failed)
+        self.put({})
+        # The sync is a job of its own, so that concurrent blocks share one.
+        await self._run(CacheFile.sync_held, None)
+        return refusal if self._file is file else failed
+
+    async def release(self, origin: str, blocks: Sequence[Extent]) -> None:
+        """Allow the eviction of some held blocks."""
+        await self._run(lambda file: file.release(origin, blocks), None)
 
     async def usage(self, origin: str) -> Usage:
         """Return the cached and the pinned bytes of the origin with this id."""
@@ -253,7 +283,7 @@ class CacheStore:
         try:
             file = self._file or self._open()
             result = operation(file)
-            self.used_bytes, self.trouble = file.used_bytes, file.trouble
+            self.used_bytes, self.trouble, self.pins = file.used_bytes, file.trouble, file.pins
             self.evicted_bytes, file.evicted_bytes = self.evicted_bytes + file.evicted_bytes, 0
             return result
         except (apsw.Error, OSError, ValueError, TypeError) as error:  # the last two come from damaged rows
@@ -265,17 +295,25 @@ class CacheStore:
                 self._delete_file()
             return if_lost
 
+    def _limit_pins(self, file: CacheFile) -> int:
+        """Set the limits of the file's pins, and return the size of the cache that fits on the disk."""
+        fitting_bytes = file.used_bytes + file.spare_bytes + self._free_bytes()
+        most_bytes = min(int(ENTRIES_SHARE * self.limit_bytes), fitting_bytes)
+        blocks_bytes = min(int(BLOCKS_SHARE * self.limit_bytes), self.limit_bytes - self.dirty_bytes, most_bytes)
+        file.pins = file.pins._replace(blocks_bytes_max=blocks_bytes, bytes_max=most_bytes)
+        return fitting_bytes
+
     def _open(self) -> CacheFile:
         if self.trouble is not None:
             self._delete_file()
         self._connection = apsw.Connection(str(self._path), vfs=self._disk.vfs)
-        self._file = file = CacheFile(self._connection, self._extents, self._advanced.cache_row_bytes_max)
-        for origin, prefixes in self._pins.items():
-            file.pin(origin, prefixes)
+        self._file = file = CacheFile(self._connection, self._extents, self._advanced.cache_row_bytes_max, self.changes)
         return file
 
     def _close_file(self) -> None:
         connection, self._connection, self._file = self._connection, None, None
+        self.pins = PinSpace()
+        self.changes.add_everything()
         if connection is not None:
             with suppress(apsw.Error):
                 connection.close(True)

@@ -129,8 +129,15 @@ class KnownKeys:
         publish = self._index.publish if must_publish else self._try_publish
         if await publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen):
             read_page = partial(self._index.page, tier.id, query, ANY_AGE)
-            self._index.repairs.start((tier.id, query), read_page, partial(self.record_page, tier, query, ask))
+            self._index.repairs.start((tier.id, query), read_page, partial(self.refresh_page, tier, query, ask))
         return _range_of(tier, page)
+
+    async def refresh_page(self, tier: OriginTier, query: PageQuery, ask: ListOrigin) -> Page:
+        """List a page at the origin for the index, and return it. No client may see the result. Raises AmberioError."""
+        exchange = await self._index.note(tier.id, [query.keys], "background")
+        page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
+        await self._index.publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen)
+        return page
 
     async def record_register(
         self, tier: OriginTier, path: str, state: Description | None, confirm: Callable[[], Awaitable[bool]]

@@ -182,7 +182,7 @@ class Overlay:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
             # Only the index can correct a page from an earlier listing.
-            ask = partial(_list, tier, max_age_s=ttl_s(tier) if query else 0, may_jump=is_read)
+            ask = partial(list_entries, tier, max_age_s=ttl_s(tier) if query else 0, may_jump=is_read)
             if query:
                 found = await self._lookup.known.record_page(tier, query, ask, must_publish=not is_read)
             else:
@@ -262,16 +262,16 @@ async def unaddressable_paths(tier: OriginTier, after: str | None, until: str | 
     The result is empty only if the origin has no such key in that range. Raises OriginError.
     """
     while True:
-        found, after, *_ = await _list(tier, "", PAGE_MAX, after)
+        found, after, *_ = await list_entries(tier, "", PAGE_MAX, after)
         paths = [path for path in found if tier.escapes(path) and (until is None or path <= until)]
         if paths or after is None or (until is not None and after >= until):
             return paths
 
 
-async def _list(
+async def list_entries(
     tier: OriginTier, prefix: str, rows: int, after: str | None, *, max_age_s: float = 0, may_jump: bool = False
 ) -> OriginRange:
-    """Ask an origin for a page of its entries."""
+    """Ask an origin for a page of its entries by path. The last two arguments are as for `Cursors.page`."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
     if after is not None and not after.startswith(prefix):

@@ -160,7 +160,7 @@ class Resolver:
         if not (bucket := self.bucket_of(path)):
             return self.default_route
         origin = origin_of(head := await self._read_bucket(BUCKETS_START + bucket))
-        self._origins.note_queue(bucket, origin)
+        self._origins.note(bucket, origin)
         if head is None or origin is None or origin.is_shared:
             self.attached.pop(bucket, None)
             return self.default_route if origin is None else NO_ROUTE
@@ -232,6 +232,10 @@ class Resolver:
         bucket, slash, _ = object_of(path).partition("/")
         known = self.attached.get(bucket) if slash else None
         return self.default if known is None else next((tier for tier in known[1].tiers if tier.bucket), self.default)
+
+    def is_pinned(self, path: str) -> bool:
+        """Return whether a pin covers a path, as of the last time that its bucket was resolved."""
+        return (tier := self.latest(path)) is not None and tier.origin.is_pinned(object_of(path).partition("/")[2])
 
     def holder_of(self, origin_id: str) -> Holder:
         """Return the account and the origin id by which an origin's fair share of the cache is computed.

@@ -52,7 +52,6 @@ from impl.node.versions.flusher import Flusher
 from impl.node.versions.loading import VersionLoader
 from impl.origin.bucket import labels
 from impl.origin.definition import ALL_BUCKETS
-from impl.origin.disk.file import Usage
 from impl.origin.disk.store import CacheStore
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.conflicts import Conflicts
@@ -142,7 +141,7 @@ class Tiering(Job):
         self.discovery = Discovery(context, resolver.default, reader, coordinator)
         self.assigner = assigner = Assigner(context, resolver, reader, coordinator, uploads, fetcher)
         self.writer = OriginWriter(resolver, assigner, lookup)
-        paged = PagedBodies(context, resolver, fetcher, uploads, pages)
+        self.paged = paged = PagedBodies(context, resolver, fetcher, uploads, pages)
         restorer_with = partial(Restorer, context, resolver, lookup, self.writer, fetcher, uploads)
         self.versions = VersionRegisters(
             context, registers, lookup, self.overlay, assigner, restorer_with(VersionBodies(paged, reader))
@@ -474,7 +473,7 @@ class Tiering(Job):
         """
         return await self.lookup.with_first_pages(path)
 
-    async def usage_of(self, bucket: str) -> Usage:
+    async def usage_of(self, bucket: str) -> int:
         """Return the size of a bucket's bodies that this node stores as their replica; see `ReplicaUsage.of`."""
         return await self.limit.usage.of(bucket)
 

@@ -108,6 +108,10 @@ class Index:
         self._trace = trace
         self.repairs = Repairs(calls, random)
 
+    async def term(self) -> Term:
+        """Return the current term, which names the replicas."""
+        return await self._terms.current()
+
     async def get(
         self, key: Key, freshness: Freshness, *, with_headers: bool = False, with_body: bool = False
     ) -> Found | None:

@@ -85,7 +85,7 @@ class IndexReplica:
         """Return what this replica knows of a page of a list."""
 
         def scan(file: CacheFile) -> Scan:
-            now = self._now(call.term)
+            now = self.now(call.term)
             found, used = Scanner(IndexTable(file, call.origin_id), call.query, call.freshness, now).run()
             fields = {"request": call.request, "term": call.term, "at_ms": time_ms(now)}
             self._trace.emit_parts("Read", call.origin_id, states(used, UNKNOWN), **fields)
@@ -97,7 +97,7 @@ class IndexReplica:
         """Return a note of this replica's state and time. The age of an entry is counted from its note."""
 
         def note() -> Note:
-            now = self._now(call.term)
+            now = self.now(call.term)
             self._trace.emit(
                 "Note", call.origin_id, call.keys, request=call.request, term=call.term, at_ms=time_ms(now)
             )
@@ -187,7 +187,7 @@ class IndexReplica:
             self._recent.pop(name, None)
 
     def _report(self, call: ReadEntry, entry: Entry) -> Found | None:
-        now, own = self._now(call.term), entry.within(call.key.key, next_key(call.key.key))
+        now, own = self.now(call.term), entry.within(call.key.key, next_key(call.key.key))
         if not call.freshness.accepts(own, now):
             return None
         if self._trace.is_on:
@@ -201,7 +201,8 @@ class IndexReplica:
         self._trace.restart()
         return self._random.token()[:16]
 
-    def _now(self, term: int) -> Note:
+    def now(self, term: int) -> Note:
+        """Return this replica's current state and time, from which the age of its entries follows."""
         return Note(term, self._process, self._generations.latest, self._clock.monotonic_s(), self._clock.now_ms())
 
     def _publish(self, call: Publish) -> Published:

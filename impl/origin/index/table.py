@@ -75,9 +75,7 @@ class IndexTable:
                 new = installed(fact, note, old, is_list=is_list)
             if old.start != fact.start or not new.description.implies(old.description):
                 self._delete(old)
-                self._file.pin_body(self._name(old.start), old.description.etag, is_current=False)
         self._put(new)
-        self._file.pin_body(self._name(new.start), new.description.etag, is_current=True)
 
     def reconcile(self, fact: Fact, *, is_list: bool) -> list[str]:
         """Remove whatever contradicts a fact of unknown order. Return the keys that now lack the fact's state."""
@@ -108,9 +106,8 @@ class IndexTable:
         folder has an object.
         """
         keys = below(folder)
-        is_contradicted = self.has_only_absences(keys)
-        for entry in self._isolated(keys) if is_contradicted else ():
-            self._delete(entry)
+        if is_contradicted := self.has_only_absences(keys):
+            self.discard(keys)
         if note:
             self._put(Entry(folder, next_key(folder), ABSENT, note), FOLDER)
         return is_contradicted
@@ -122,6 +119,11 @@ class IndexTable:
                 self._mark(entry, ENTRY)
         for folder in self._folders_around(keys):
             self._mark(folder, FOLDER)
+
+    def discard(self, keys: KeyRange) -> None:
+        """Forget all that is known about a range."""
+        for entry in self._isolated(keys):
+            self._delete(entry)
 
     def split(self, keys: KeyRange) -> None:
         """Split the entries that cross the borders of a range."""
@@ -163,10 +165,10 @@ class IndexTable:
         return map(_decode, self._file.entries(self._name(keys.start, kind), keys.stop.encode()))
 
     def _put(self, entry: Entry, kind: str = ENTRY) -> None:
-        self._file.put_entry(self._name(entry.start, kind), entry.stop.encode(), msgspec.msgpack.encode(entry))
+        self._file.put_entry(self._name(entry.start, kind), msgspec.msgpack.encode(entry))
 
     def _delete(self, entry: Entry, kind: str = ENTRY) -> None:
-        self._file.delete_entry(self._name(entry.start, kind))
+        self._file.delete_entry(self._name(entry.start, kind), entry)
 
     def _name(self, key: str, kind: str = ENTRY) -> Name:
         return Name(self._origin_id, key.encode(), kind)

@@ -30,7 +30,7 @@ from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
 from impl.origin.disk.file import Name
 from impl.origin.disk.store import CacheStore
-from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PeekPages, PutPages, ReadPages
+from impl.origin.pages.calls import Body, CacheCalls, HoldBlock, PagesRead, PeekPages, PutPages, ReadPages
 from impl.origin.pages.trace import PageTrace
 from impl.protocol.cache import partition_of
 from impl.tracing.tracer import Tracer
@@ -78,6 +78,11 @@ async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pi
     async with aclosing(response.pieces()) as pieces:
         async for piece in pieces:
             yield piece
+
+
+def stored_version(body: Body, page_bytes: int) -> str:
+    """Return the `Name.version` under which the store keeps a body's pages."""
+    return f"{body.etag} {body.size_bytes:x} {page_bytes:x}"
 
 
 class Blocks:
@@ -169,6 +174,11 @@ class Blocks:
             self._trace.fetched(call.body, start, pages)
             await self._store.put_behind({self._name(call.body, start): pages})
 
+    async def hold(self, call: HoldBlock) -> str:
+        """Store a block durably for its pin. Return the reason why that is impossible, or "" on success."""
+        self._trace.fetched(call.body, call.start, call.content)
+        return await self._store.hold(self._name(call.body, call.start), call.content)
+
     def adopt(self, body: Body, span: range, pieces: Pieces) -> asyncio.Task[None]:
         """Cache the body of an origin's open response in the background, and return the task that does so.
 
@@ -194,23 +204,30 @@ class Blocks:
     async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
         names, received = list(pending), list[_Page]()
         failure: AmberioError | None = OriginUnavailable("the fetch from the origin was interrupted; try again")
+
+        def receive(name: Name, page: _Page, exchange: str = "") -> None:
+            self._trace.fetched(body, name.start, page, exchange)
+            received.append(page)
+            pending[name].set_result(page)
+
+        async def ask_other_nodes(*, asks_all: bool) -> None:
+            for name, page in await self._from_fallbacks(body, names[len(received) :], asks_all=asks_all):
+                receive(name, page)
+
         try:
             async with self._fetches.setdefault(body.origin_id, asyncio.Semaphore(FETCHES_MAX)):
                 if pieces is None and not self._dequeue(names):
                     failure = None
                     return
+                if pieces is None and self._store.is_pinned(body.origin_id, body.key):
+                    await ask_other_nodes(asks_all=True)
                 try:
-                    async for name, page in self._resuming(body, names.copy(), pieces):
-                        self._trace.fetched(body, name.start, page, EXCHANGE.get())
-                        received.append(page)
-                        pending[name].set_result(page)
+                    async for name, page in self._resuming(body, names[len(received) :], pieces):
+                        receive(name, page, EXCHANGE.get())
                 except AmberioError as error:
                     failure = copy(error)
-                    if isinstance(error, OriginError) and (lacking := names[len(received) :]):
-                        for name, page in await self._from_fallbacks(body, lacking):
-                            self._trace.fetched(body, name.start, page)
-                            received.append(page)
-                            pending[name].set_result(page)
+                    if isinstance(error, OriginError) and names[len(received) :]:
+                        await ask_other_nodes(asks_all=False)
                 if received:
                     await self._store.put({names[0]: b"".join(received)})
         finally:
@@ -221,11 +238,13 @@ class Blocks:
                 if self._pending.get(name) is waiting:
                     del self._pending[name]
 
-    async def _from_fallbacks(self, body: Body, names: Sequence[Name]) -> Iterator[tuple[Name, _Page]]:
-        """Return consecutive pages from a node that cached them while this one was down, or none if there is none."""
+    async def _from_fallbacks(
+        self, body: Body, names: Sequence[Name], *, asks_all: bool
+    ) -> Iterator[tuple[Name, _Page]]:
+        """Return consecutive pages from any node that holds them for a pin, or cached them while this one was down."""
         call = PeekPages(body, names[0].start, self._end(body, names[-1]))
         partition = partition_of(body.origin_id, body.key, call.start // self._block_bytes)
-        return self._pages_in({names[0]: await self._calls.search(partition, call)})
+        return self._pages_in({names[0]: await self._calls.search(partition, call, asks_all=asks_all)})
 
     def _dequeue(self, names: Sequence[Name]) -> bool:
         """Take the pages of a fetch off the queue, and return whether a reader still waits for any of them."""
@@ -258,7 +277,7 @@ class Blocks:
             adopted = None
 
     def _name(self, body: Body, start: int) -> Name:
-        return Name(body.origin_id, body.key.encode(), f"{body.etag} {body.size_bytes:x} {self._page_bytes:x}", start)
+        return Name(body.origin_id, body.key.encode(), stored_version(body, self._page_bytes), start)
 
     def _names(self, body: Body, start: int, stop: int) -> list[Name]:
         first = self._name(body, start - start % self._page_bytes)

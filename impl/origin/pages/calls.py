@@ -13,8 +13,8 @@ from impl.base.s3_errors import Pairs
 from impl.cluster import wire
 from impl.node.context import NodeContext
 from impl.origin.client.link import Traffic
-from impl.origin.disk.file import Usage
-from impl.protocol.cache import Description, Freshness, Note, Observation, Page, PageQuery, ranked
+from impl.origin.disk.file import Extent, Usage
+from impl.protocol.cache import Description, Entry, Freshness, Note, Observation, Page, PageQuery, ranked
 from impl.protocol.key_ranges import KeyRange
 
 STRAGGLER_S: Final = 0.5
@@ -177,6 +177,55 @@ class NodeBacklog(msgspec.Struct, frozen=True):
     quarantined: dict[str, int]
     more_waiting: int
     more_quarantined: int
+
+
+class PinReport(msgspec.Struct, frozen=True):
+    """A node's response to `PollPin`.
+
+    Attributes:
+        poll: The unique id of this poll.
+        process: With `position`, the point in the node's log of changes from which the next poll continues.
+        changed: The origin's pinned keys that have changed since the last poll, or None if any may have.
+        free_bytes: The size of further blocks that the pin may hold.
+        available_bytes: The space that a new pin of this prefix could reserve.
+        limit_bytes: The size of the node's cache.
+        is_full: Whether the pin has no space even for further entries of the index.
+    """
+
+    poll: str
+    process: str
+    position: int
+    changed: list[KeyRange] | None
+    free_bytes: int
+    available_bytes: int
+    limit_bytes: int
+    is_full: bool
+
+
+class Holdings(msgspec.Struct, frozen=True):
+    """A node's response to `Inspect`, which is complete for the keys before `stop`.
+
+    `age_s` is the age of the oldest entry. `unheld` has the pinned keys whose entries may be evicted for lack of space.
+    """
+
+    stop: str
+    entries: list[Entry] = []
+    extents: list[Extent] = []
+    age_s: float = 0.0
+    unheld: list[str] = []
+
+
+class Readiness(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a pin as its maintainer reports it. `PinStatus` in impl/api/admin/origins.py explains the fields."""
+
+    is_ready: bool = False
+    is_fetching: bool = False
+    objects: int = 0
+    size_bytes: int = 0
+    missing_objects: int = 0
+    missing_bytes: int = 0
+    reasons: list[str] = []
+    compared_ms: int | None = None
 
 
 class _Call(msgspec.Struct, frozen=True, tag=True, array_like=True):
@@ -394,12 +443,63 @@ class ListShipments(_Call, frozen=True):
     """A call for a node's running shipments. The response maps each path to the generation that is being shipped."""
 
 
+class PollPin(_Call, frozen=True):
+    """A call for a node's `PinReport` on the pin of a prefix. The other fields are those of its last report."""
+
+    pin: Key
+    process: str = ""
+    position: int = 0
+
+
+class Inspect(_Call, frozen=True):
+    """A call for a node's `Holdings` in a range, for up to `limit` keys. Only the entries of `term` count."""
+
+    origin_id: str
+    keys: KeyRange
+    term: int
+    limit: int
+
+
+class HoldBlock(_Call, frozen=True):
+    """A call that makes a node hold one whole block for its pin. The response is the reason for a refusal, or ""."""
+
+    body: Body
+    start: int
+    content: bytes
+
+
+class ReleaseBlocks(_Call, frozen=True):
+    """A call that allows a node to evict some held blocks.
+
+    The node refuses unless `poll` is the pin's latest poll, because a later round may rely on these blocks.
+    """
+
+    pin: Key
+    poll: str
+    blocks: list[Extent]
+
+
+class FindParts(_Call, frozen=True):
+    """A call that asks a replica of a path which of some parts it stores. The response lists their digests."""
+
+    path: str
+    digests: list[str]
+
+
+class ReportPin(_Call, frozen=True):
+    """A call that asks the maintainer of a pin for its `Readiness`."""
+
+    pin: Key
+
+
+HolderCall = PollPin | Inspect | HoldBlock | ReleaseBlocks | FindParts
+PinCall = HolderCall | ReportPin
 ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
 PagesCall = ReadPages | PeekPages | PutPages | ProvisionalCall
 ReplicaCall = ReadPage | TakeNote | AbandonWrite | FindDoubts | Publish | Suspect
 CacheCall = Lookup | Refresh | ReadEntry | ReplicaCall | HasPages | PagesCall
-OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments
-_LongCall = Lookup | Refresh | LookUpPath | ReadPages | Drop | Report | Barrier
+OriginCall = CacheCall | PinCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments
+_LongCall = Lookup | Refresh | LookUpPath | ReadPages | Drop | Report | Barrier | PinCall
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode
 
@@ -445,6 +545,10 @@ class NodeCalls(Generic[Call]):
         """Return the ids of all nodes, whether they are up or not, beginning with this node."""
         return (self.node_id, *self._topology.others)
 
+    def live_nodes(self) -> tuple[str, ...]:
+        """Return the ids of the nodes that seem to be up, beginning with this node."""
+        return (self.node_id, *filter(self._is_up, self._topology.others))
+
     def by_preference(self, partition: int) -> list[str]:
         """Return the nodes that seem to be up, in the order in which they should serve a partition of the cache.
 
@@ -469,12 +573,13 @@ class NodeCalls(Generic[Call]):
                 return await self.ask(node, call, response_type)
         return await self.ask(last, call, response_type)
 
-    async def search(self, partition: int, call: Call) -> bytes:
+    async def search(self, partition: int, call: Call, *, asks_all: bool = False) -> bytes:
         """Return the content of the first `PagesRead` with any from a partition's preferred nodes, or else b"".
 
-        Data lies on a less preferred node if it was cached while the nodes before that one were down.
+        Data lies on a less preferred node if it was cached while the nodes before that one were down. Only the first
+        SEARCHED_NODES_MAX are asked, unless `asks_all` is true.
         """
-        for node in self.by_preference(partition)[:SEARCHED_NODES_MAX]:
+        for node in self.by_preference(partition)[: None if asks_all else SEARCHED_NODES_MAX]:
             with suppress(AmberioError):
                 if content := (await self.ask(node, call, PagesRead)).content:
                     return content
@@ -485,7 +590,7 @@ class NodeCalls(Generic[Call]):
         if node not in self._topology.others:
             raise errors.PeerError(f"{node} is not a member of the cluster")
         timeout_s = LONG_S if isinstance(call, _LongCall) else BRIEF_S
-        is_brief = not isinstance(call, PagesCall)
+        is_brief = not isinstance(call, PagesCall | HoldBlock | Inspect)
         payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])
         if failure is None:
@@ -587,3 +692,4 @@ class NodeCalls(Generic[Call]):
 
 
 CacheCalls = NodeCalls[CacheCall]
+PinCalls = NodeCalls[PinCall]

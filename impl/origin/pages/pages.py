@@ -21,7 +21,7 @@ from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import MID_STREAM_WAIT_S, LentPart
-from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PutPages, ReadPages
+from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PeekPages, PutPages, ReadPages
 from impl.protocol.cache import partition_of
 
 FIRST_PAGES: Final = 4
@@ -144,6 +144,15 @@ class Pages:
         spans = self._by_block(start, stop)
         while batch := list(islice(spans, self._advanced.cache_read_ahead_blocks)):
             await asyncio.gather(*(self._ask(ReadPages(body, span.start, span.stop, True)) for span in batch))
+
+    async def block(self, body: Body, span: range) -> bytes:
+        """Return one block of a body, without reading ahead. The caller bounds the memory. Raises as `read` does."""
+        return (await self._ask(ReadPages(body, span.start, span.stop))).content
+
+    async def peek(self, body: Body, span: range) -> bytes:
+        """Return one block of a body if any node has all of it, and otherwise b"". The origin is not asked."""
+        partition = partition_of(body.origin_id, body.key, span.start // self.block_bytes)
+        return await self.calls.search(partition, PeekPages(body, span.start, span.stop), asks_all=True)
 
     async def put(self, body: Body, start: int, content: bytes) -> None:
         """Send bytes of a body, which begin at the offset `start`, to the nodes that cache them.

@@ -23,7 +23,7 @@ from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Ke
 from impl.origin.shared.lists import list_page
 from impl.origin.shared.misses import Misses, observation_of
 from impl.protocol.cache import ANY_AGE, Freshness, Observation, Page, PageQuery, Presumed, Suspicion, partition_of
-from impl.protocol.key_ranges import below, only
+from impl.protocol.key_ranges import only
 
 STALE_AFTER_S: Final = 2.0
 """The time for which a reader waits for the origin, if it may be served an expired entry instead."""
@@ -31,7 +31,6 @@ STALE_IN_OUTAGE_AFTER_S: Final = 0.25
 """The same time if the last request to the origin has failed. Once the origin is silent, a reader does not wait."""
 MISSES_MAX: Final = 2048
 """The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
-REPAIR_PAGE_KEYS: Final = 1000
 PRESUMED_MAX: Final = 64
 """The number of objects with a presumed time for which a page waits. With more, listing the origin is cheaper."""
 
@@ -106,7 +105,7 @@ class Lookups:
         if call.is_awaited:
             await asyncio.shield(miss.result)
 
-    async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float = 0) -> Page:
+    async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float) -> Page:
         """List a page at the origin for the index, and return it. No client may see the result.
 
         `max_age_s` is as for `Cursors.page`.
@@ -114,19 +113,12 @@ class Lookups:
         return await self._fetch_page(prefix, query, max_age_s, "background")
 
     async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
-        """Publish an observation, and repair the keys that it leaves unknown.
-
-        A new folder may be large, so only its first page is listed, and only if a pin protects its listing.
-        """
-        index, origin_id = self._index, exchange.origin_id
-        for keys in await index.publish(exchange, seen):
-            first, query = Key(bucket, origin_id, keys.start), PageQuery(keys.start, "", REPAIR_PAGE_KEYS)
+        """Publish an observation, and repair the single keys that it leaves unknown. A new folder may be too large."""
+        for keys in await self._index.publish(exchange, seen):
             if keys.is_one_key:
-                read_key = partial(index.get, first, ANY_AGE, with_headers=True)
-                index.repairs.start(first, read_key, partial(self._fetch, first, None, "background"))
-            elif (origin := await self._origins.of(bucket)) and any(below(pin).overlaps(keys) for pin in origin.pins):
-                read_page = partial(index.page, origin_id, query, ANY_AGE)
-                index.repairs.start((origin_id, query), read_page, partial(self.refresh_page, first, query))
+                key = Key(bucket, exchange.origin_id, keys.start)
+                read_key = partial(self._index.get, key, ANY_AGE, with_headers=True)
+                self._index.repairs.start(key, read_key, partial(self._fetch, key, None, "background"))
 
     async def _known(self, call: Lookup, freshness: Freshness) -> Found | None:
         """Read a key from the index. A missing checksum counts as a suspicion, so it is accepted in an outage."""

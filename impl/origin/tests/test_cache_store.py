@@ -14,6 +14,7 @@ from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name
+from impl.origin.disk.pins import ChangeLog
 from impl.origin.disk.store import CacheStore
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
@@ -26,7 +27,7 @@ class Rig:
 
     def __init__(self, space_bytes: int = GIB) -> None:
         self.connection, self.disk = apsw.Connection(":memory:"), MemoryDisk(MemoryQuota(space_bytes))
-        self.file = CacheFile(self.connection, ExtentFiles(Path("/"), self.disk), 2 * PAGE_BYTES)
+        self.file = CacheFile(self.connection, ExtentFiles(Path("/"), self.disk), 2 * PAGE_BYTES, ChangeLog(1))
 
     def files(self) -> dict[Path, bytes]:
         return {Path("/", name): self.disk.read(Path("/", name)) for name in self.disk.names_below(Path("/"))}

@@ -27,7 +27,7 @@ class TwoNodes:
         context.topology.others = ("n2",)
         self._calls = NodeCalls[ReadPages](context, lambda call: self.blocks.read(call))
         calls = Mock(ask_first=self._calls.ask_first, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
-        store = AsyncMock(read=AsyncMock(return_value={}))
+        store = AsyncMock(is_pinned=lambda *_: False, read=AsyncMock(return_value={}))
         self.blocks: Blocks = Blocks(store, calls, self._fetch, AdvancedSettings(), NoTrace())
         self._pages = Pages(context, calls, Budget(1, "bytes"))
 

@@ -7,7 +7,7 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Iterator, Mapping
 from functools import partial
-from itertools import product
+from itertools import permutations, product
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock, patch
 
@@ -21,6 +21,7 @@ from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
 from impl.origin.definition import Location, Origin
 from impl.origin.disk.file import CacheFile, Name
+from impl.origin.disk.pins import Reservation
 from impl.origin.disk.store import CacheStore
 from impl.origin.index import repairs
 from impl.origin.index.index import Exchange, Index
@@ -28,8 +29,19 @@ from impl.origin.index.replica import IndexReplica
 from impl.origin.index.trace import IndexTrace
 from impl.origin.pages.calls import Drop, FindDoubts, Found, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
 from impl.origin.shared.bucket import SharedBucket
-from impl.protocol.cache import ABSENT, ANY_AGE, Description, Freshness, Observation, Page, PageQuery, Term, agreed_page
-from impl.protocol.key_ranges import KeyRange
+from impl.protocol.cache import (
+    ABSENT,
+    ANY_AGE,
+    Description,
+    Freshness,
+    Observation,
+    Page,
+    PageQuery,
+    Presumed,
+    Term,
+    agreed_page,
+)
+from impl.protocol.key_ranges import KeyRange, only
 from impl.tracing.tracer import SharedTrace
 
 KEYS = ("a", "a.b", "a/", "a/1", "a/b/1", "a0", "c/1", "c/2", "\ud7ff", "\U0010ffff")
@@ -313,9 +325,10 @@ def test_the_index_is_evicted_down_to_the_limit_except_where_it_is_pinned(
     replica: Replica, is_pinned_first: bool
 ) -> None:
     async def run(objects: dict[str, Description], pinned: PageQuery) -> None:
-        replica.store.pin("origin", ["b/"] if is_pinned_first else [])
+        pins = {Reservation("bucket", "origin", "b/", 0)}
+        await replica.store.reserve("bucket", pins if is_pinned_first else set())
         await replica.learn(objects)
-        replica.store.pin("origin", ["b/"])
+        await replica.store.reserve("bucket", pins)
         await replica.learn(
             {f"z/{number:0500}": Description("etag") for number in range(600)}, PageQuery("z/", "", 1000)
         )
@@ -336,21 +349,51 @@ def test_pages_do_not_displace_a_small_index(replica: Replica) -> None:
     asyncio.run(run(dict.fromkeys(KEYS, Description("etag"))))
 
 
-@pytest.mark.parametrize("is_overwritten", [False, True], ids=["deleted", "overwritten"])
-def test_former_objects_below_a_pin_do_not_displace_current_ones(replica: Replica, is_overwritten: bool) -> None:
-    async def write(key: str, etag: str) -> Name:
-        await replica.learn({key: Description(etag)}, PageQuery(key[0], "", 10))
-        await replica.store.put({(name := Name("origin", key.encode(), f"{etag} size", 0)): bytes(100 * KIB)})
-        return name
+def test_missing_keys_below_a_pin_take_none_of_its_space(replica: Replica) -> None:
+    async def run(objects: dict[str, Description]) -> None:
+        await replica.store.reserve("bucket", {Reservation("bucket", "origin", "", 0)})
+        await replica.learn(objects)
+        for number in range(300):
+            await replica.publish(await replica.noted(Observation.of_keys({f"a/{number:01000}": ABSENT})))
+        assert await page_of(EVERYTHING, replica) == listed(objects, EVERYTHING)
+        assert (await replica.store.usage("origin")).pinned_bytes < 16 * KIB and replica.store.used_bytes <= MIB
 
-    async def run() -> None:
-        replica.store.pin("origin", [""])
-        *_, current = [await write("kept", etag) for etag in ("restored", "replaced", "restored")]
-        for number in range(20):
-            await write("checkpoint" if is_overwritten else f"checkpoint{number}", str(number))
-        assert replica.store.evicted_bytes and await replica.store.read(current, 100 * KIB)
+    asyncio.run(run(dict.fromkeys(KEYS, Description("etag"))))
 
-    asyncio.run(run())
+
+@pytest.mark.parametrize("order", sorted({*permutations(2 * ("write", "HEAD"))}))
+def test_a_background_request_never_hides_a_concurrent_write(replica: Replica, order: tuple[str, ...]) -> None:
+    async def run() -> Description | None:
+        notes = {}
+        for name in order:
+            if name not in notes:  # The first step of each request is its note.
+                notes[name] = await replica.note(TakeNote("origin", [only("k")], 1, "", is_write=name == "write"))
+                seen[name] = "new" if name == "write" or await replica.state("k") else "old"
+            else:
+                observation = Observation.of_keys({"k": Description(seen[name])})
+                await replica.publish(Publish("origin", notes[name], observation, "", is_background=name == "HEAD"))
+        return await replica.state("k")
+
+    seen: dict[str, str] = {}
+    assert asyncio.run(run()) == Description("new")
+
+
+@pytest.mark.parametrize("is_race", [False, True])
+@pytest.mark.parametrize("presumed", Presumed)
+def test_another_time_for_the_same_bytes_keeps_the_headers_as_presumed(
+    replica: Replica, presumed: Presumed, is_race: bool
+) -> None:
+    async def run() -> Description | None:
+        relisted = listed({"k": Description("etag", 1, 9000)}, EVERYTHING).observation(EVERYTHING)
+        early = await replica.noted(relisted)
+        known = Description("etag", 1, 1000, headers=(("content-type", "a/b"),), presumed=presumed)
+        await replica.publish(await replica.noted(Observation.of_keys({"k": known})))
+        await replica.publish(early if is_race else await replica.noted(relisted))
+        return await replica.state("k")
+
+    state = asyncio.run(run())
+    assert state and state.presumed
+    assert state.headers == (("content-type", "a/b"), ("last-modified", "Thu, 01 Jan 1970 00:00:09 GMT"))
 
 
 @pytest.mark.parametrize("depth", [100, 1000])

@@ -24,7 +24,7 @@ class Store:
     def __init__(self, policy: Callable[[str], tuple[int, str]]) -> None:
         self.policy = policy
         context = Mock(clock=RealClock(), settings=Mock(archive=Mock(kind="none", s3=None)))
-        self.origins = Origins(context, Mock(open_transport=AsyncMock(return_value=self)), Mock(), Mock(), Mock())
+        self.origins = Origins(context, Mock(open_transport=AsyncMock(return_value=self)), Mock(), Mock())
 
     async def send(self, request: HttpRequest) -> Mock:
         status, code = self.policy(request.url)

@@ -5,6 +5,7 @@ If the origin is exclusive, each action can begin a transfer of the bucket's obj
 
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final, Literal
 
 import msgspec
@@ -37,6 +38,7 @@ from impl.origin.definition import (
     Detachment,
     Location,
     Origin,
+    Pin,
     StoredKey,
     origin_of,
 )
@@ -51,6 +53,8 @@ from impl.services.rules.bucket import START, Bucket, check_bucket_name, of_head
 NewCredentials = AccessKey | Literal["environment", "anonymous"]
 
 FIRST_PAGE_KEYS: Final = 100
+PINS_MAX: Final = 64
+PINS_BYTES_MAX: Final = 4096
 
 log = structlog.get_logger(__name__)
 
@@ -186,6 +190,32 @@ class Attachments:
         await self._replace(bucket, before, origin)
         await self._announce(name, origin)
         return origin
+
+    async def pin(self, name: str, prefix: str, copies: int | None, interval_s: float | None) -> None:
+        """Measure a prefix, reserve its space, and pin it in place of any pins inside it. The cluster then fetches it.
+
+        A setting that is None keeps its value if the prefix is already pinned, and otherwise gets its default.
+
+        Raises:
+            InvalidArgument: The cluster has fewer nodes than `copies`, or the bucket has too many pins.
+            AttachmentConflict: The prefix is inside another pin.
+            PinTooLarge: The prefix does not fit.
+            OriginError: The prefix cannot be listed.
+        """
+        _, origin = await self.get(name)
+        if copies is not None and copies > (nodes := len(self._node.members())):
+            raise InvalidArgument(f"copies is {copies}, but a node holds only one; use at most {nodes}")
+        if origin.may_mistake(prefix[: prefix.rfind("/") + 1]):
+            raise InvalidArgument(f"the origin could take {prefix!r} for another prefix; avoid empty and dot segments")
+        pin = next((each for each in origin.all_pins if each.prefix == prefix), Pin(prefix))
+        pin = replace(pin, copies=copies or pin.copies, interval_s=interval_s or pin.interval_s)
+        _with_pin(name, pin, origin)  # A refusal need not wait for the listing.
+        reserved_bytes = await self._caches.pins.measure(Key(name, origin.id, prefix), pin.copies)
+        await self.change(name, partial(_with_pin, name, replace(pin, reserved_bytes=reserved_bytes)))
+
+    async def unpin(self, name: str, prefix: str) -> None:
+        """Remove the pin of a prefix, if there is one. Its objects stay cached until they are evicted."""
+        await self.change(name, lambda origin: origin.with_pins(pin for pin in origin.all_pins if pin.prefix != prefix))
 
     async def detach(self, name: str, how: Detachment = "fetch") -> None:
         """Detach a bucket from its origin.
@@ -441,6 +471,16 @@ class Attachments:
                 await self._node.delete(origin.credentials.path, condition=NO_CONDITION, write_id=None)
 
 
+def _with_pin(name: str, pin: Pin, origin: Origin) -> Origin:
+    others = [each for each in origin.all_pins if not each.prefix.startswith(pin.prefix)]
+    if outer := next((each for each in others if pin.prefix.startswith(each.prefix)), None):
+        raise AttachmentConflict(f"{name}/{pin.prefix} is inside the pin {name}/{outer.prefix}; change or remove that")
+    origin = origin.with_pins([*others, pin])
+    if len(origin.pins) > PINS_MAX or len(msgspec.json.encode(origin.pins)) > PINS_BYTES_MAX:
+        raise InvalidArgument(f"a bucket may have {PINS_MAX} pins with {PINS_BYTES_MAX} bytes; pin a common prefix")
+    return origin
+
+
 def _with_previous(origin: Origin | None) -> list[Origin]:
     return [] if origin is None else [origin, *_with_previous(origin.previous)]
 
@@ -463,7 +503,7 @@ def _moving(name: str, before: Origin, origin: Origin) -> Origin:
         raise AttachmentConflict(f"a move ships all objects, but {name} has the mode none; change its modes first")
     if origin.location.overlaps(before.location):
         raise InvalidArgument(f"{origin.location.url} overlaps {before.location.url}; move to a prefix beside it")
-    return replace(origin, transfer="move", previous=replace(before, pins=()))
+    return replace(origin, transfer="move", previous=before.with_pins(()))
 
 
 def _busy(name: str, origin: Origin) -> AttachmentConflict:

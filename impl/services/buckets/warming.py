@@ -1,65 +1,110 @@
-"""Cache warming: fetching the objects under a prefix in bounded steps, between which the caller keeps the position."""
+"""Cache warming: fetching the objects under a prefix in bounded steps, between which the caller keeps the position.
+
+The last steps check that the objects are still cached, because later ones may have displaced earlier ones.
+"""
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from impl.base.errors import AmberioError, NegativeResponse, ReplacedMeanwhile
 from impl.node.interface import ObjectNode
+from impl.origin.client.client import patiently
 from impl.origin.definition import Origin
-from impl.origin.pages.calls import Wanted
+from impl.origin.pages.calls import Key, Wanted
+from impl.origin.service import CacheService
 from impl.origin.shared.bucket import SharedBucket
 from impl.protocol.cache import PageQuery
+from impl.protocol.key_ranges import below
+from impl.protocol.pins import covers
 
 STEP_OBJECTS: Final = 64
 STEP_BLOCKS: Final = 16
 STEP_S: Final = 10
 """The approximate maximum duration of a warming step if the origin has a bandwidth limit."""
+PIN_REPORTS_MAX: Final = 5
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """The point at which warming resumes: all keys up to `after` are fetched, and `offset` bytes of the next key."""
+    """The point at which warming resumes: all keys up to `after` are fetched, and `offset` bytes of the next key.
+
+    If `is_checking` is true, all keys are fetched, and those before `after` are checked too.
+    """
 
     after: str = ""
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**60)] = 0
+    is_checking: bool = False
 
 
 class WarmingStep(msgspec.Struct):
     """The result of one step of cache warming.
 
     `objects` counts the objects that the step completed, and `size_bytes` the bytes that it covered. `skipped` maps
-    each unreadable key to the reason. `next` is the position for the next step, or None if warming is complete.
+    each unreadable key to the reason, and `missing` each key that the check has not found in the cache. `next` is the
+    position for the next step, or None if warming is complete.
     """
 
     objects: int = 0
     size_bytes: int = 0
     skipped: dict[str, str] = {}
+    missing: dict[str, str] = {}
     next: Position | None = None
 
 
-async def warm(bucket: SharedBucket, prefix: str, position: Position) -> WarmingStep:
+async def warm(node: ObjectNode, caches: CacheService, origin: Origin, prefix: Key, position: Position) -> WarmingStep:
+    """Fetch the next objects below a prefix into the cache with their listing, or check that they have stayed there.
+
+    Start with `Position()`, and call again with the result's `next` until that is None. Raises AmberioError if the
+    prefix cannot be listed or checked.
+    """
+    step = WarmingStep()
+    if not position.is_checking:
+        if origin.is_shared:
+            step = await _warm_shared(caches.cache.shared(prefix.bucket, origin), prefix.key, position)
+        else:
+            step = await _warm_exclusive(node, prefix.bucket, origin, prefix.key, position)
+        if step.next is not None:
+            return step
+        await asyncio.gather(
+            *(_await_pin(caches, replace(prefix, key=pin)) for pin in origin.pins if covers(pin, below(prefix.key)))
+        )
+    step.missing, start = await caches.pins.uncached(prefix, position.after if position.is_checking else "")
+    step.next = None if start is None else Position(start, is_checking=True)
+    return step
+
+
+async def _await_pin(caches: CacheService, pin: Key) -> None:
+    """Give a pin a few seconds to take the objects that were fetched, so that the check sees where they will stay."""
+    for _ in range(PIN_REPORTS_MAX):
+        if not (await caches.pins.readiness(pin)).is_fetching:
+            return
+
+
+async def _warm_shared(bucket: SharedBucket, prefix: str, position: Position) -> WarmingStep:
     """Fetch the next batch of a shared bucket's objects under `prefix` into the cache, together with their listing.
 
-    Start with `Position()`, and call again with the result's `next` until that is None. An object that is deleted or
-    replaced meanwhile is reported as skipped. Other errors of `SharedBucket` propagate.
+    An object that is deleted or replaced meanwhile is reported as skipped. Other errors of `SharedBucket` propagate.
     """
     if folder := _folder_key(prefix, position):
         with suppress(NegativeResponse):
-            await bucket.warm_entry(folder, None)
-    page = await bucket.warm_page(PageQuery(prefix, position.after, STEP_OBJECTS))
+            await patiently(partial(bucket.warm_entry, folder, None))
+    page = await patiently(partial(bucket.warm_page, PageQuery(prefix, position.after, STEP_OBJECTS)))
     sizes, is_truncated = {key: each.size_bytes for key, each in page.objects.items()}, page.next_after is not None
     step, spans = _planned(bucket.origin, bucket.pages.block_bytes, sizes, is_truncated, position)
     await asyncio.gather(*(_fetch(bucket, key, span, sizes[key], step) for key, span in spans.items()))
     return step
 
 
-async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: str, position: Position) -> WarmingStep:
+async def _warm_exclusive(
+    node: ObjectNode, bucket: str, origin: Origin, prefix: str, position: Position
+) -> WarmingStep:
     """Warm the cache with the next batch of an exclusive bucket's objects, by reading them as a client would.
 
-    Start with `Position()`, and call again with the result's `next` until that is None. An unreadable object is
-    reported as skipped. Errors from listing the bucket, or from caching its list, propagate.
+    An unreadable object is reported as skipped. Errors from listing the bucket, or from caching its list, propagate.
     """
     start, advanced = f"{bucket}/", node.advanced
     if folder := _folder_key(prefix, position):
@@ -121,8 +166,8 @@ def _planned(
 
 async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int, step: WarmingStep) -> None:
     try:
-        found = await bucket.warm_entry(key, Wanted(span.start, span.stop) if span else None)
-        await bucket.prefetch(key, found, span.start, min(span.stop, found.description.size_bytes))
+        found = await patiently(partial(bucket.warm_entry, key, Wanted(span.start, span.stop) if span else None))
+        await patiently(partial(bucket.prefetch, key, found, span.start, min(span.stop, found.description.size_bytes)))
     except (NegativeResponse, ReplacedMeanwhile) as error:
         step.skipped[key] = str(error)
     else:

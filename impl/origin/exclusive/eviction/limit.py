@@ -4,7 +4,8 @@ An object of an exclusive bucket is written to its replicas, and stays there whi
 can be evicted: its parts by `parts.py`, an inline body and the register by `rows.py`. After that it is read through the
 page cache, which keeps one copy in the cluster, and so gets all that the others do not use.
 
-The registers' shares are fixed. Parts give way as the page cache grows.
+Pins hold their own copies in the page cache (impl/origin/pins), so only the rest of the limit is divided here. The
+registers' shares of it are fixed. Parts give way as the page cache grows.
 
 Bytes that cannot be evicted yet are *dirty*. Each origin, and each account that owns buckets with origins, may fill a
 fair share of the limit with them (impl/base/shares.py). Beyond that share, only its own writes are refused.
@@ -65,9 +66,6 @@ class CacheLimit(Job):
         self._context = context
         self._clock = context.clock
         self._resolver = resolver
-        self._limit_bytes = context.settings.cache.size_bytes
-        self._full_bytes = max(self._limit_bytes, FULL_BYTES_MIN)
-        self._dirty_bytes_max = max(self._limit_bytes, FULL_BYTES_MIN / SHARE**2)  # for a lone origin's share
         self._pages = pages
         self._rows = rows
         self.parts = PartEvictor(
@@ -75,9 +73,9 @@ class CacheLimit(Job):
             lister,
             bounds=self._bounds_of_parts,
             confirm=confirmation.confirm,
-            may_evict=lambda path, register: confirmation.may_evict(path, register) and not self._stays_pinned(path),
+            may_evict=confirmation.may_evict,
         )
-        self.usage = ReplicaUsage(context, self._is_pinned)
+        self.usage = ReplicaUsage(context)
         self._footprint = Footprint(context.settings.shipping.is_cache, self._changed)
         self.begin = self._footprint.is_needed.set
         context.store.registers.follow(self._footprint.change)
@@ -102,10 +100,11 @@ class CacheLimit(Job):
         """Return why writes for an origin are refused, or None if its unevictable bytes are within its share."""
         if not self._is_full(self._dirty_shares(), origin_id):
             return None
+        pinned = self._pages.pins.taken_bytes()
         sizes = ", ".join(f"{size_bytes} {reason}" for reason, size_bytes in self.dirty_bytes(origin_id).items())
         return (
             f"bytes that cannot be evicted yet ({sizes}) fill this origin's share of cache.size_bytes, "
-            f"which is {self._limit_bytes}"
+            f"which is {self._pages.limit_bytes}" + (f", of which pins take {pinned}" if pinned else "")
         )
 
     async def admit_write(self, origin_id: str) -> None:
@@ -128,7 +127,7 @@ class CacheLimit(Job):
         """
 
         def select(path: str) -> bool:
-            return object_of(path).startswith(prefix) and not self._is_pinned(path)
+            return object_of(path).startswith(prefix) and not self._resolver.is_pinned(path)
 
         await self._resolver.route(prefix)  # for its latest pins
         before_bytes = self._evicted_bytes
@@ -176,6 +175,15 @@ class CacheLimit(Job):
         yield metrics.DIRTY_BYTES.of(sum(size_bytes for _, size_bytes in self._dirty()))
 
     @property
+    def _limit_bytes(self) -> int:
+        """The part of `cache.size_bytes` that pins neither hold nor have reserved."""
+        return max(self._pages.limit_bytes - self._pages.pins.taken_bytes(), 0)
+
+    @property
+    def _full_bytes(self) -> int:
+        return max(self._limit_bytes, FULL_BYTES_MIN)
+
+    @property
     def _evicted_bytes(self) -> int:
         return self.parts.evicted_bytes + self._rows.evicted_bytes
 
@@ -203,20 +211,23 @@ class CacheLimit(Job):
         return shares
 
     def _is_full(self, shares: Shares, origin_id: str) -> bool:
-        return not shares.may_take(self._resolver.holder_of(origin_id), self._dirty_bytes_max)
+        dirty_bytes_max = max(self._limit_bytes, FULL_BYTES_MIN / SHARE**2)  # for a lone origin's share
+        return not shares.may_take(self._resolver.holder_of(origin_id), dirty_bytes_max)
 
     def _is_over(self) -> bool:
         return self._rows_bytes > self._full_bytes / 2 or self._rows_bytes + self._parts_bytes > self._full_bytes
 
     def _bounds_of_parts(self) -> tuple[int, int]:
-        left_bytes = (1 - PAGES_SHARE_MIN) * self._limit_bytes - self._pages.used_bytes - self._rows_bytes
+        pages_bytes = max(self._pages.used_bytes - sum(self._pages.pins.held_bytes.values()), 0)
+        left_bytes = (1 - PAGES_SHARE_MIN) * self._limit_bytes - pages_bytes - self._rows_bytes
         return self._parts_bytes, int(max(left_bytes, PARTS_SHARE_MIN * self._limit_bytes))
 
     async def _reserve(self) -> None:
         """Reserve the space that registers and parts use, and shrink the page cache to the rest of the limit."""
         most_bytes = int((1 - PAGES_SHARE_MIN) * self._limit_bytes)
         self._pages.reserved_bytes = min(self._rows_bytes + self._parts_bytes, most_bytes)
-        if self._pages.used_bytes > self._limit_bytes - self._pages.reserved_bytes:
+        self._pages.dirty_bytes = sum(size_bytes for _, size_bytes in self._dirty())
+        if self._pages.used_bytes > self._pages.limit_bytes - self._pages.reserved_bytes:
             await self._pages.put({})
 
     async def _evict_rows(self, kind: Kind, share_bytes: float) -> None:
@@ -228,9 +239,9 @@ class CacheLimit(Job):
         if is_within(1.0) or began_s < self._paused_until_s[kind]:
             return
         # Replicas fill up together, so each begins with its own share of the paths.
-        await self._rows.evict(kind, is_within, lambda path: self._is_first(path) and not self._stays_pinned(path))
+        await self._rows.evict(kind, is_within, self._is_first)
         if evicted == self._rows.evicted[kind]:
-            await self._rows.evict(kind, is_within, lambda path: not self._stays_pinned(path))
+            await self._rows.evict(kind, is_within, lambda path: True)
         if evicted == self._rows.evicted[kind]:
             took_s = self._clock.monotonic_s() - began_s
             self._paused_until_s[kind] = began_s + min(BACKOFF_FACTOR * took_s, BACKOFF_S_MAX)
@@ -267,12 +278,3 @@ class CacheLimit(Job):
     def _is_first(self, path: str) -> bool:
         topology = self._context.topology
         return self._context.liveness.first_live(topology.locate(path)[1].nodes) == topology.node_id
-
-    def _is_pinned(self, path: str) -> bool:
-        tier, path = self._resolver.latest(path), object_of(path)
-        return tier is not None and path.partition("/")[2].startswith(tier.origin.pins)
-
-    def _stays_pinned(self, path: str) -> bool:
-        """Return whether a pin protects a path. Pins give way only if the cache is full and nothing else is left."""
-        is_full = self._is_stuck and self._rows_bytes + self._parts_bytes > self._limit_bytes
-        return not is_full and self._is_pinned(path)

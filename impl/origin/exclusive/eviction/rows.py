@@ -198,6 +198,8 @@ class RowEvictor:
         head, settings = register.head, self._context.settings.shipping
         if head is None or attribute(head.attributes, FOREIGN):
             return False
+        if not head.deleted and self._resolver.is_pinned(path):
+            return False
         if head.is_imported and head.lineage is None:
             return self._comes_back(path, head)
         self.changed(path, register)  # it may be older than this process
@@ -237,6 +239,8 @@ class RowEvictor:
         tier = route.lookup if route.lookup and route.lookup.id == head.origin and not route.transfer else None
         if tier is None or not self._comes_back(path, head) or (entry and not _stands_for(tier, entry, head)):
             self._final_since.pop(path, None)  # for those that can use a timer
+            return
+        if entry and self._resolver.is_pinned(path):  # The route may have shown a new pin.
             return
         if entry and tier.bucket and not _is_listed_as(entry, head) and not is_multipart(entry.etag):
             await self._record_opaque_entries(tier)

@@ -5,13 +5,12 @@ is measured in the background, for a small share of the time, and the last resul
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Final
 
 from impl.base.model import VERSIONS_START, Head, replicated
 from impl.node.context import NodeContext
-from impl.origin.disk.file import Usage
 from impl.storage.footprint import inline_bytes
 
 WAIT_S: Final = 1.0
@@ -35,7 +34,7 @@ async def heads_below(context: NodeContext, prefix: str, rows: int) -> AsyncIter
 
 @dataclass
 class _Measurement:
-    usage: Usage
+    size_bytes: int = 0
     task: asyncio.Task[None] | None = None
     again_s: float = 0.0
 
@@ -43,23 +42,22 @@ class _Measurement:
 class ReplicaUsage:
     """The component that measures how many bytes of an exclusive bucket's bodies a node stores as their replica."""
 
-    def __init__(self, context: NodeContext, is_pinned: Callable[[str], bool]) -> None:
+    def __init__(self, context: NodeContext) -> None:
         self._context = context
-        self._is_pinned = is_pinned
         self._last: dict[str, _Measurement] = {}
 
-    async def of(self, bucket: str) -> Usage:
+    async def of(self, bucket: str) -> int:
         """Return the size of the bodies of a bucket's versions on this node, whether they are shipped or not.
 
         If measuring takes more than WAIT_S, the previous result is returned, which is zero at first. Raises
         InternalError if the node's storage cannot be read.
         """
-        last = self._last.setdefault(bucket, _Measurement(Usage()))
+        last = self._last.setdefault(bucket, _Measurement())
         if last.task is None or (last.task.done() and self._context.clock.monotonic_s() >= last.again_s):
             last.task = asyncio.get_running_loop().create_task(self._measure(bucket, last))
         for done in (await asyncio.wait([last.task], timeout=WAIT_S))[0]:
             done.result()
-        return last.usage
+        return last.size_bytes
 
     async def close(self) -> None:
         """Cancel the measurements in progress."""
@@ -70,14 +68,12 @@ class ReplicaUsage:
 
     async def _measure(self, bucket: str, into: _Measurement) -> None:
         context, began_s = self._context, self._context.clock.monotonic_s()
-        cached_bytes = pinned_bytes = 0
+        size_bytes = 0
         for prefix in (f"{bucket}/", f"{VERSIONS_START}{bucket}/"):
             async for page in heads_below(context, prefix, context.settings.advanced.scan_page_rows):
                 for path, head in page:
-                    size_bytes = inline_bytes(head) + await self._part_bytes(path, head)
-                    cached_bytes += size_bytes
-                    pinned_bytes += size_bytes if self._is_pinned(path) else 0
-        into.usage = Usage(cached_bytes, pinned_bytes)
+                    size_bytes += inline_bytes(head) + await self._part_bytes(path, head)
+        into.size_bytes = size_bytes
         if (took_s := context.clock.monotonic_s() - began_s) > WAIT_S:
             into.again_s = began_s + REUSE_FACTOR * took_s
 

@@ -1,0 +1,107 @@
+"""One node's side of pins: it reserves their space, holds their blocks, and reports what it has and what has changed.
+
+The node decides nothing. The maintainer of each pin (maintainer.py) tells it what to hold and what to release.
+"""
+
+import asyncio
+from collections import defaultdict
+from functools import cached_property, partial
+from itertools import count, islice
+
+from impl.base.errors import NotReady
+from impl.base.model import Register, object_of
+from impl.node.context import NodeContext
+from impl.origin.cache import Cache
+from impl.origin.definition import Origin
+from impl.origin.disk.file import CacheFile
+from impl.origin.disk.pins import Reservation
+from impl.origin.index.replica import ENTRY_MEMORY_BYTES
+from impl.origin.index.table import IndexTable
+from impl.origin.pages import calls
+from impl.protocol.cache import age_s
+from impl.protocol.key_ranges import KeyRange, only
+from impl.protocol.upgrade import Feature
+
+
+class PinHolder:
+    """The handler of the calls that the maintainers of pins send to this node."""
+
+    def __init__(self, context: NodeContext, cache: Cache) -> None:
+        self._context = context
+        self._cache = cache
+        self._store = cache.store
+        self._applying = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        self._polls = count()
+        self._latest_polls: dict[calls.Key, str] = {}
+        context.store.registers.follow(self._log_register)
+
+    async def apply(self, bucket: str) -> Origin | None:
+        """Read a bucket's origin, make this node's reservations match its pins, and return it. Raises NoQuorum."""
+        async with self._applying[bucket]:  # A slow read of an older record must not release a new pin's blocks.
+            origin = await self._cache.origins.of(bucket)
+            pins = origin.all_pins if origin and self._context.version.has(Feature.CACHE_INDEX) else ()
+            wanted = {Reservation(bucket, origin.id, pin.prefix, pin.reserved_bytes) for pin in pins if origin}
+            await self._store.reserve(bucket, wanted)
+        return origin
+
+    async def respond(self, call: calls.HolderCall) -> object:
+        """Execute a call from this or another node, and return its response. Raises AmberioError."""
+        match call:
+            case calls.PollPin():
+                return await self._poll(call)
+            case calls.Inspect():
+                lost = calls.Holdings(call.keys.stop)
+                return await self._store.on_thread(partial(self._store.with_file, partial(self._inspect, call), lost))
+            case calls.HoldBlock():
+                return await self._cache.blocks.hold(call)
+            case calls.ReleaseBlocks():
+                if self._latest_polls.get(call.pin) != call.poll:
+                    raise NotReady("a later round has begun")
+                await self._store.release(call.pin.origin_id, call.blocks)
+                return None
+            case calls.FindParts():
+                missing = await self._context.parts.missing(self._context.topology.locate(call.path)[0], call.digests)
+                return sorted({*call.digests} - {*missing})
+
+    async def _poll(self, call: calls.PollPin) -> calls.PinReport:
+        await self.apply(call.pin.bucket)
+        poll = self._latest_polls[call.pin] = f"{self._process} {next(self._polls)}"
+        origin_id, prefix, space = call.pin.origin_id, call.pin.key, await self._store.measure_pins()
+        position, changed = self._store.changes.since(call.position, origin_id)
+        inside = [pin for pin in space.held_bytes if pin.origin == origin_id and pin.prefix.startswith(prefix)]
+        return calls.PinReport(
+            poll,
+            self._process,
+            position,
+            changed if call.process == self._process else None,
+            free_bytes=next((space.free_bytes(pin) for pin in inside if pin.prefix == prefix), 0),
+            available_bytes=max(space.blocks_bytes_max - space.taken_bytes(*inside), 0),
+            limit_bytes=self._store.limit_bytes,
+            is_full=any(space.free_bytes(pin, for_entry=True) < ENTRY_MEMORY_BYTES for pin in inside),
+        )
+
+    def _inspect(self, call: calls.Inspect, file: CacheFile) -> calls.Holdings:
+        """Return this node's entries and extents. All that it reports below a pin is then held, and on the disk."""
+        table, now = IndexTable(file, call.origin_id), self._cache.replica.now(call.term)
+        found = list(islice(table.overlapping(call.keys), call.limit + 1))
+        keys = KeyRange(call.keys.start, found.pop().start if len(found) > call.limit else call.keys.stop)
+        extents, stop = file.extents(call.origin_id, keys, call.limit)
+        with file.changing_entries():
+            for entry in (each for each in found if each.note.term < call.term):
+                table.discard(entry)
+            valid = [entry for entry in found if entry.note.term == call.term and entry.start < stop]
+            unheld = file.hold_entries(call.origin_id, [each.start for each in valid if each.description.etag])
+        file.sync_held()
+        oldest_s = max((age_s(entry.note, now) for entry in valid), default=0.0)
+        return calls.Holdings(stop, valid, extents, oldest_s, unheld)
+
+    def _log_register(self, path: str, before: Register, after: Register) -> None:
+        if self._store.pins.held_bytes and before.head != after.head:
+            bucket, _, key = object_of(path).partition("/")
+            for pin in self._store.pins.held_bytes:
+                if pin.bucket == bucket and pin.covers(pin.origin, only(key)):
+                    self._store.changes.add(pin.origin, only(key))
+
+    @cached_property
+    def _process(self) -> str:
+        return self._context.random.token()[:16]

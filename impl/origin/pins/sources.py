@@ -1,0 +1,230 @@
+"""The part of pins that depends on the bucket's mode: which objects are current, and where their bytes come from."""
+
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple, Protocol
+
+from msgspec.structs import replace
+
+from impl.base.environment import Clock
+from impl.base.errors import OriginConflict, ReplacedMeanwhile
+from impl.base.model import Head, inline_limit_bytes, version_path
+from impl.node.coordinator.lister import Lister
+from impl.node.coordinator.reader import Reader
+from impl.origin.client.client import patiently
+from impl.origin.definition import Origin
+from impl.origin.exclusive.fetcher import body_of as body_of_head
+from impl.origin.exclusive.lookup import decides
+from impl.origin.exclusive.missing_bodies import replaced_meanwhile
+from impl.origin.exclusive.overlay import list_entries
+from impl.origin.exclusive.resolver import Route
+from impl.origin.exclusive.tier import OriginTier
+from impl.origin.exclusive.tiering import Tiering
+from impl.origin.pages.calls import Body, Key, Refresh, Wanted
+from impl.origin.pages.pages import Pages
+from impl.origin.shared.bucket import SharedBucket
+from impl.origin.shared.misses import body_of
+from impl.protocol.cache import ANY_AGE, Page, PageQuery
+from impl.protocol.key_ranges import KeyRange, next_key
+from impl.protocol.pins import Agreement
+from impl.protocol.versions import has_history
+
+LISTED_KEYS: Final = 1000
+
+
+class CurrentObject(NamedTuple):
+    """An object that clients would get now.
+
+    Attributes:
+        body: The name of its bytes in the page cache. It is None if that is not known yet, or if the replicas never
+            evict the bytes.
+        needs_lookup: Whether the cluster lacks some of the metadata that a HEAD shows.
+        head: In an exclusive mode, the head of the register that has the body.
+        former_bodies: The names that the same bytes had before the object's attributes were changed.
+    """
+
+    key: str
+    size_bytes: int
+    body: Body | None
+    needs_lookup: bool = False
+    head: Head | None = None
+    former_bodies: tuple[Body, ...] = ()
+
+    @property
+    def held_bytes(self) -> int:
+        """The size of one copy of the blocks that a pin must hold. Before a lookup, it is the listed size."""
+        return self.body.size_bytes if self.body else self.size_bytes if self.needs_lookup else 0
+
+
+class Source(Protocol):
+    """A bucket as its pins see it. All methods may raise AmberioError."""
+
+    @property
+    def origin(self) -> Origin: ...
+
+    async def current(self, prefix: str, keys: KeyRange, index: Agreement) -> tuple[list[CurrentObject], str]:
+        """Return the objects in a range of a pin's keys, and the key before which the result is complete.
+
+        `index` is what the index has just shown of that range. No request is sent to the origin.
+        """
+
+    async def list_origin(self, query: PageQuery, max_age_s: float) -> Page:
+        """List a page at the origin, and publish it. A listing that began up to `max_age_s` ago may be continued."""
+
+    async def refresh(self, key: str) -> None:
+        """Ask the origin about one key, and publish the response."""
+
+    async def look_up(self, found: CurrentObject) -> CurrentObject | None:
+        """Fetch the metadata of an object, and return the object as it is now, or None if it is gone or unknown."""
+
+    async def read(self, found: CurrentObject, span: range) -> bytes:
+        """Return one block of an object's `body`, from the cluster if possible, and otherwise from the origin."""
+
+
+async def listing(source: Source, prefix: str, clock: Clock) -> AsyncIterator[tuple[KeyRange, Page]]:
+    """List a prefix at the origin, and yield each page with the keys that it covers, once it is in the index."""
+    began_s, after = clock.monotonic_s(), ""
+    while True:
+        query = PageQuery(prefix, after, LISTED_KEYS)
+        page = await patiently(lambda: source.list_origin(query, clock.monotonic_s() - began_s))  # noqa: B023
+        yield KeyRange(query.keys.start, next_key(page.next_after) if page.next_after else query.keys.stop), page
+        if page.next_after is None:
+            return
+        after = page.next_after
+
+
+@dataclass(frozen=True)
+class SharedSource:
+    """The `Source` of a bucket in shared mode, in which the index says which objects are current."""
+
+    bucket: SharedBucket
+
+    @property
+    def origin(self) -> Origin:
+        return self.bucket.origin
+
+    async def current(self, prefix: str, keys: KeyRange, index: Agreement) -> tuple[list[CurrentObject], str]:
+        return [
+            CurrentObject(key, each.size_bytes, body_of(self._key(key), each), not each.is_complete)
+            for key, each in index.objects.items()
+            if not self.origin.may_mistake(key)
+        ], keys.stop
+
+    async def list_origin(self, query: PageQuery, max_age_s: float) -> Page:
+        return await self.bucket.lookups.refresh_page(self._key(query.prefix), query, max_age_s)
+
+    async def refresh(self, key: str) -> None:
+        await self.bucket.lookups.refresh(Refresh(self._key(key), None, is_awaited=True))
+
+    async def look_up(self, found: CurrentObject) -> CurrentObject | None:
+        key = self._key(found.key)
+        await self.bucket.lookups.refresh(Refresh(key, Wanted() if found.size_bytes else None, is_awaited=True))
+        if (known := await self.bucket.index.get(key, ANY_AGE)) is None or known.description.etag is None:
+            return None
+        return CurrentObject(found.key, known.description.size_bytes, body_of(key, known.description))
+
+    async def read(self, found: CurrentObject, span: range) -> bytes:
+        assert found.body is not None
+        try:
+            return await self.bucket.pages.block(found.body, span)
+        except ReplacedMeanwhile:
+            await self.refresh(found.key)
+            raise
+
+    def _key(self, key: str) -> Key:
+        return Key(self.bucket.name, self.origin.id, key)
+
+
+@dataclass(frozen=True)
+class ExclusiveSource:
+    """The `Source` of a bucket with its own exclusive origin, whose registers override the index."""
+
+    route: Route
+    tier: OriginTier
+    tiering: Tiering
+    reader: Reader
+    lister: Lister
+    pages: Pages
+    page_rows: int
+
+    @property
+    def origin(self) -> Origin:
+        return self.tier.origin
+
+    async def current(self, prefix: str, keys: KeyRange, index: Agreement) -> tuple[list[CurrentObject], str]:
+        heads, stop = await self._heads(prefix, keys)
+        objects = [await self._described(key, head) for key, head in heads.items() if not head.deleted]
+        objects += (
+            CurrentObject(key, each.size_bytes, None, needs_lookup=True)
+            for key, each in index.objects.items()
+            if key < stop and key not in heads and self.tiering.lookup.may_have(self.tier, self._path(key))
+        )
+        return sorted(objects, key=lambda each: each.key), stop
+
+    async def list_origin(self, query: PageQuery, max_age_s: float) -> Page:
+        ask = partial(list_entries, self.tier, max_age_s=max_age_s)
+        return await self.tiering.lookup.known.refresh_page(self.tier, query, ask)
+
+    async def refresh(self, key: str) -> None:
+        await self.list_origin(PageQuery(key, "", 1), 0)
+
+    async def look_up(self, found: CurrentObject) -> CurrentObject | None:
+        head = await self.tiering.lookup.listed(self.tier, path := self._path(found.key))
+        if head is None or head.deleted:
+            return None
+        if head.is_indexed:
+            await self.tiering.lookup.head(version_path(path, head.version))
+        return await self._described(found.key, head)
+
+    async def read(self, found: CurrentObject, span: range) -> bytes:
+        body, head = found.body, found.head
+        assert body is not None and head is not None
+        if not head.parts and head.stored_bytes <= inline_limit_bytes(body.path):  # A list omits inline bodies.
+            head = await self.reader.head(body.path)
+            if head is None or head.deleted or body_of_head(self.tier, body.path, head) != body:
+                raise replaced_meanwhile(body.path)
+            if head.body is not None:
+                return head.body[span.start : span.stop]
+        for name in (body, *found.former_bodies):
+            if content := await self.pages.peek(name, span):
+                return content
+        if not head.is_imported:
+            return b"".join([piece async for piece in self.tiering.paged.read(body.path, head, span.start, span.stop)])
+        try:
+            return await self.pages.block(body, span)
+        except ReplacedMeanwhile:
+            raise OriginConflict("it has changed at the origin; run `amberio origin invalidate` for it") from None
+
+    async def _heads(self, prefix: str, keys: KeyRange) -> tuple[dict[str, Head], str]:
+        """Return the first heads in a range that override the origin, and the key before which they are complete."""
+        first, stop = self._path(keys.start), keys.stop
+        items = [(first, await self.reader.head(first))] if keys.start and not keys.start.endswith("\0") else []
+        if keys.start.startswith(prefix):
+            page = await self.lister.page(self._path(prefix), self.page_rows, first.removesuffix("\0"), True)
+            items += page.items
+            stop = min(stop, next_key(self.tier.relative_key(page.next_after))) if page.next_after else stop
+        heads = {self.tier.relative_key(path): head for path, head in items if head and decides(self.route, head)}
+        return {key: head for key, head in heads.items() if key < stop}, stop
+
+    async def _described(self, key: str, head: Head) -> CurrentObject:
+        path, size_bytes = self._path(key), head.size_bytes
+        if head.is_indexed:
+            register = await self.reader.head(path := version_path(path, head.version))
+            if register is None or register.deleted:
+                return CurrentObject(key, size_bytes, None, needs_lookup=True)
+            head = register
+        if not head.origin or (has_history(head) and not head.is_imported):
+            return CurrentObject(key, size_bytes, None)
+        body, *former = dict.fromkeys(body_of_head(self.tier, path, each) for each in _with_same_bytes(head))
+        return CurrentObject(key, size_bytes, body, head=head, former_bodies=tuple(former))
+
+    def _path(self, key: str) -> str:
+        return f"{self.tier.bucket}/{key}"
+
+
+def _with_same_bytes(head: Head) -> Iterator[Head]:
+    """Yield a head, and then the head under each earlier generation back to the put of its body."""
+    yield head
+    while len(recent := head.recent) > 1 and not recent[-1].is_put and recent[-2].etag == head.etag:
+        yield (head := replace(head, recent=recent[:-1], generation=recent[-2].generation))
