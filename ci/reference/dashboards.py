@@ -154,6 +154,8 @@ _CACHE: Final = (
     Panel("Nodes that reach the origin", "none", _by("bucket", value, m.ORIGIN_UP)),
     Panel("Cached", "bytes", _by(PER_NODE, value, m.CACHE_USED_BYTES)),
     Panel("Eviction", "Bps", _by(PER_NODE, rate, m.CACHE_EVICTED_BYTES)),
+    Panel("Pins that are not ready", "none", _by("bucket", value, m.PINS_NOT_READY)),
+    Panel("Missing below pins", "bytes", _by("bucket", value, m.PINS_MISSING_BYTES)),
 )
 _BLOCK: Final = (
     Panel("Requests", "iops", _by("volume,operation", rate, m.VOLUME_REQUEST_SECONDS)),

@@ -130,6 +130,8 @@ def test_a_bucket_is_attached_warmed_managed_and_detached(console: Console, node
     console.press("Cancel")
     attach(console, bucket)
     console.submit("Pin", Prefix="hot/")
+    console.sees("ready Pinned")
+    console.sees("1 object, 1 KiB")
     console.submit("Warm")
     console.sees("71 objects, 71 KiB")
     console.go("Buckets")

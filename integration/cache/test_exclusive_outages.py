@@ -179,15 +179,17 @@ def test_evicted_registers_are_listed_the_same_in_an_outage(tmp_path: Path, moto
 
 @pytest.mark.deep
 @pytest.mark.parametrize("pin", ["", "large"])
-def test_a_full_backlog_does_not_displace_the_index(tmp_path: Path, moto: Moto, pin: str) -> None:
+def test_a_full_backlog_does_not_displace_the_index_or_a_pin(tmp_path: Path, moto: Moto, pin: str) -> None:
     with running(cluster(tmp_path, 1, cache={"size_bytes": 8 * MIB})) as own:
         bucket = unattached(own, moto)
         bucket.origin.put("large", PARTS[1])
         bucket.origin.put("small")
         bucket.admin("PUT origin", **bucket.settings(), mode="write_back")
-        bucket.admin("POST cache/pin", prefix=pin)
+        bucket.pin(pin)
         bucket.admin("POST cache/warm", prefix="")
         cut_uplink(moto)
         bucket.clients[0].put("dirty", random.randbytes(8 * MIB))
-        wait_until(lambda: own.total("cache_evicted_bytes_total") > 4 * MIB)
+        wait_until(lambda: bucket.admin("GET cache")["nodes"]["n1"]["lag"]["throttled"])
+        assert refusal(bucket.clients[0].put, "more", b"x") == (503, "SlowDown")
+        assert bucket.clients[0].get("large") == PARTS[1]
         assert bucket.clients[0].listed() == ["dirty", "large", "small"]

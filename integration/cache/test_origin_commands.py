@@ -6,10 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from impl.base import metrics
+from impl.config.schema import MIB
+from impl.tests.moved import assert_moved
 from integration.support.amberio_command import CommandResult, amberio
 from integration.support.attached import ORIGIN_SECRET, attached, refusal, unattached
-from integration.support.cluster import Nodes
+from integration.support.cluster import Nodes, running
 from integration.support.moto_server import Moto
+from integration.support.presets import ADMINISTERED
 
 pytestmark = pytest.mark.gate
 VARIABLES = f"# AWS_ACCESS_KEY_ID=old\nexport AWS_ACCESS_KEY_ID=CLOUD\nAWS_SECRET_ACCESS_KEY='{ORIGIN_SECRET}'\n"
@@ -65,12 +69,38 @@ def test_warming_pinning_evicting_and_invalidating_decide_which_reads_reach_the_
         assert [bucket.clients[2].get(key) for key in keys[:2]] == [b"12345"] * 2
         return [request.split("/")[2] for request in moto.seen]
 
-    assert origin(nodes, f"warm {bucket.name} --json").json == {"objects": 71, "size_bytes": 355, "skipped": 0}
+    assert origin(nodes, f"warm {bucket.name} --json").json == {
+        "objects": 71,
+        "size_bytes": 355,
+        "skipped": 0,
+        "missing": 0,
+    }
     assert fetched_after() == []
-    assert fetched_after("pin {}/hot/", "evict {}") == ["cold"]
-    assert fetched_after("invalidate s3://{}/hot/") == ["hot"]
+    assert fetched_after("pin {}/hot/ --wait", "evict {}") == ["cold"]
+    assert fetched_after("invalidate s3://{}/cold/") == ["cold"]
     assert fetched_after("unpin {}/hot/", "evict {}") == ["hot", "cold"]
     assert "no key" in origin(nodes, f"warm {bucket.name}/none/").err
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_back"])
+def test_no_command_reports_success_for_data_that_does_not_fit(tmp_path: Path, moto: Moto, mode: str) -> None:
+    with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": 4 * MIB}})) as node:
+        bucket = attached(node, moto, mode=mode)
+        assert ("--serve-stale" in origin(node, f"pin {bucket.name} --wait").out) == (mode == "shared")
+        for number in range(6):
+            bucket.origin.put(str(number), bytes(MIB))
+        refused = node.amberio("origin", "pin", bucket.name)
+        assert refused.code and "6 objects with 6.0 MiB" in " ".join(refused.err.split())
+        warmed, status = (node.amberio("origin", verb, bucket.name) for verb in ("warm", "status"))
+        assert (warmed.code, status.code) == (1, 1)
+        assert "NOT WARM" in warmed.out and "NOT READY: 3 of 6 objects" in status.out and "no space" in status.out
+        assert_moved(node.scrape(), metrics.PINS_NOT_READY, metrics.PINS_MISSING_BYTES)
+
+
+def test_warming_waits_for_an_origin_that_throttles(nodes: Nodes, moto: Moto) -> None:
+    (bucket := attached(nodes, moto)).origin.put("k", b"x")
+    moto.trouble = lambda _: "throttle" if moto.seen.count(moto.seen[-1]) == 1 else None
+    assert "1 warmed" in origin(nodes, f"warm {bucket.name}").out
 
 
 def test_the_usage_of_a_shared_bucket_is_what_is_cached(nodes: Nodes, moto: Moto) -> None:

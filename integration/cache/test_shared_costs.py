@@ -127,7 +127,7 @@ def test_the_disk_stays_within_the_limit_and_a_scan_spares_what_is_pinned_or_use
         bucket = attached(node, moto)
         (client,) = bucket.clients
         client.put("pinned", LARGE[:MIB])
-        bucket.admin("POST cache/pin", prefix="pin")
+        bucket.pin("pin")
         client.put("used", LARGE[:MIB])
         assert client.get("used") == client.get("used")
         for number in range(1000):

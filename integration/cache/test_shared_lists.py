@@ -150,26 +150,44 @@ def test_invalidating_a_prefix_forgets_its_absences_and_no_others(nodes: Nodes, 
 
 def test_a_new_folder_leaves_no_gap_in_a_pinned_listing(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
-    bucket.admin("POST cache/pin", prefix="c/")
-    bucket.admin("POST cache/warm", prefix="c/")
+    bucket.pin("c/")
     bucket.origin.put("c/new/1")
     assert b"c/new/" in nodes.request(f"GET /{bucket.name}?prefix=c/&delimiter=/", cache_control="no-cache").body
-    moto.trouble = lambda request: None if "new" in request["QUERY_STRING"] else "cut"
-    wait_until(lambda: b"c/new/1" in nodes.request(f"GET /{bucket.name}?prefix=c/").body)
+    wait_until(lambda: bucket.admin("GET cache")["pins"][0]["is_ready"])
+    moto.trouble = lambda _: "cut"
+    assert bucket.clients[0].listed(Prefix="c/") == ["c/new/1"]
 
 
 @pytest.mark.gate
-def test_a_key_whose_head_fails_after_a_change_is_asked_for_again(nodes: Nodes, moto: Moto) -> None:
-    client = (bucket := attached(nodes, moto)).clients[0]
-    client.put("tagged")
+def test_a_change_whose_head_fails_is_acknowledged_only_if_its_key_can_be_listed(nodes: Nodes, moto: Moto) -> None:
+    client = attached(nodes, moto).clients[0]
+    client.put("old", b"old")
     client.listed()
+    upload = {"Key": "uploaded", "UploadId": client.create_multipart_upload(Key="uploaded")["UploadId"]}
+    parts = [{"PartNumber": 1, "ETag": client.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}]
+    moto.trouble = lambda request: "cut" if request["REQUEST_METHOD"] in ("HEAD", "GET") else None
+    client.put_object(Key="put", Body=b"new", ContentType="a/b", Metadata={"by": "us"})
+    client.copy_object(Key="copy", CopySource=f"{client.bucket}/old")
+    assert refusal(client.complete_multipart_upload, **upload, MultipartUpload={"Parts": parts})[0] == 503
+    assert refusal(client.put_object_tagging, Key="old", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})[0] == 503
+    assert refusal(client.delete_objects, Delete={"Objects": [{"Key": "old", "VersionId": "1"}]})[0] == 503
+    assert client.listed() == ["copy", "old", "put"]
+    found = client.get_object(Key="put")
+    assert (found["Body"].read(), found["ContentType"], found["Metadata"]) == (b"new", "a/b", {"by": "us"})
+
+
+@pytest.mark.gate
+def test_a_read_and_a_list_wait_for_the_head_that_follows_a_put(nodes: Nodes, moto: Moto) -> None:
+    first, second, third = (bucket := attached(nodes, moto)).clients
+    first.listed()
     moto.reset()
-    moto.trouble = lambda request: "cut" if request["REQUEST_METHOD"] == "HEAD" else None
-    client.put_object_tagging(Key="tagged", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
-    seen_before = len(moto.seen)
-    wait_until(lambda: sum("tagged" in line for line in moto.seen) >= 2 * seen_before)  # The first repair fails too.
-    moto.trouble = lambda request: None if request["REQUEST_METHOD"] == "HEAD" else "cut"
-    wait_until(lambda: b"tagged" in nodes.request(f"GET /{bucket.name}").body)
+    moto.hold_s, heads = 0.3, moto.answered_heads
+    first.put_object(Key="listed")
+    listed = second.list_objects_v2()["Contents"][0]["LastModified"]
+    first.put_object(Key="read")
+    assert third.get("read") == b"" and moto.answered_heads == heads + 2
+    assert [line.split()[0] for line in moto.seen] == ["PUT", "HEAD"] * 2
+    assert listed == bucket.origin.head_object(Key="listed")["LastModified"]
 
 
 def test_a_cached_list_shows_the_status_of_a_restore_to_clients_that_ask(nodes: Nodes, moto: Moto) -> None:

@@ -107,9 +107,9 @@ def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_evicti
         steps.append(bucket.admin("POST cache/warm", prefix="w/", cursor=steps[-1]["next_cursor"]))
     assert [step["objects"] for step in steps] == [64, 2, 2]
     assert sum(step["size_bytes"] for step in steps) == sum(map(len, bodies.values()))
+    bucket.pin("w/z")
     moto.reset()
     assert all(bucket.clients[1].get(key) == body for key, body in bodies.items())
-    assert bucket.admin("POST cache/pin", prefix="w/z")["pinned_bytes"] > 0
     assert bucket.admin("POST cache/evict")["size_bytes"] > 65 * MIB
     assert bucket.clients[1].get("w/z") and moto.seen == []
     assert bucket.clients[1].get("w/01 +") and len(moto.seen) == 1

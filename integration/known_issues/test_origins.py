@@ -18,12 +18,12 @@ from integration.support.attached import Attached, attached, unattached
 from integration.support.cluster import Nodes, running
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
-from tracegen.amberio.cluster.scripting import expect, tagging, until
-from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
+from tracegen.amberio.cluster.scripting import expect, until
+from tracegen.amberio.scenarios.scenario import OriginShape
 from tracegen.amberio.targets.incidents.fences import claim_origin, recover
 from tracegen.amberio.targets.incidents.origin import ONE
-from tracegen.amberio.targets.incidents.site import A_WHILE_S, LARGE, IncidentSite
-from tracegen.core.cluster import ExistingObject, RouteFaults
+from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
+from tracegen.core.cluster import RouteFaults
 
 pytestmark = pytest.mark.gate
 
@@ -147,50 +147,6 @@ def test_no_lease_outlasts_the_detachment_of_its_origin(tmp_path: Path) -> None:
         return "own/late" in site.origin.objects()
 
     assert not simulated(script, tmp_path, ONE)
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Replaced bodies can stay pinned")
-def test_no_node_keeps_the_bytes_of_deleted_objects_pinned(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> int:
-        async def pinned_bodies() -> int:
-            await asyncio.sleep(A_WHILE_S)
-            return int((await site.operator.call("admin:GetCacheStatus", bucket="edge"))["pinned_bytes"]) // len(body)
-
-        keys, body = "abcdef", bytes(4 * LARGE)
-        site.origin.hold([ExistingObject(f"shared/{key}", body, "text/plain") for key in keys])
-        await site.operator.attach("edge", "s3://cloud/shared/", ttl_s=3600)
-        await site.operator.call("admin:PinCache", bucket="edge", prefix="")
-        await site.operator.call("admin:WarmCache", bucket="edge", prefix="")
-        expect("the number of pinned bodies", await pinned_bodies(), len(keys))
-        for key in keys:
-            await site.client.must(204, "DELETE", f"/edge/{key}")
-        return await pinned_bodies()
-
-    assert simulated(script, tmp_path, ClusterShape(2, 1, 1, slots=4)) == 0
-
-
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="A key that is unknown when an outage begins makes lists fail"
-)
-def test_a_key_that_is_unknown_at_a_restart_is_repaired_before_the_next_outage(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> int:
-        await site.operator.attach("edge", "s3://cloud/shared/", ttl_s=3600)
-        await site.client.must(200, "PUT", "/edge/k", b"x")
-        await site.client.must(200, "GET", "/edge?list-type=2")
-        site.origin.route("n1").faults = RouteFaults(slow_s=2.0, slows_responses=True)
-        changing = asyncio.create_task(site.client.must(200, "PUT", "/edge/k?tagging", tagging("a", "b").encode()))
-        await asyncio.sleep(3)  # The origin has confirmed the change, but has not yet answered the HEAD that follows.
-        site.origin.route("n1").faults = RouteFaults(outage="refuses")
-        await changing
-        await site.operator.stop("n1")
-        site.origin.route("n1").faults = RouteFaults()
-        await site.operator.start("n1")
-        await asyncio.sleep(8 * A_WHILE_S)
-        site.origin.faults.outage = "refuses"
-        await site.client.must(200, "GET", "/edge?list-type=2&prefix=other")
-        return (await site.client.ask("GET", "/edge?list-type=2")).status
-
-    assert simulated(script, tmp_path, ONE) == 200
 
 
 @pytest.mark.xfail(

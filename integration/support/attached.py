@@ -1,7 +1,8 @@
 """Test buckets whose origin (external storage) is a bucket in Moto, with clients for both buckets."""
 
 import json
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -22,13 +23,15 @@ class BucketClient:
 
     s3: Any
     bucket: str
+    around_put: Callable[[], AbstractContextManager[object]] = nullcontext
 
     def __getattr__(self, operation: str) -> Any:
         return lambda **given: getattr(self.s3, operation)(Bucket=self.bucket, **given)
 
     def put(self, key: str, body: bytes = b"", **given: object) -> str:
         """Write an object and return its ETag. Keyword arguments are passed to boto3's `put_object`."""
-        return str(self.put_object(Key=key, Body=body, **given)["ETag"])
+        with self.around_put():
+            return str(self.put_object(Key=key, Body=body, **given)["ETag"])
 
     def get(self, key: str, **given: object) -> bytes | None:
         """Return an object's body, or None if the key does not exist. Other failures raise `ClientError`."""
@@ -60,11 +63,16 @@ class Attached:
     nodes: Nodes
     name: str
     origin: BucketClient
+    moto: Moto | None = None
+    is_shared: bool = False
 
     @cached_property
     def clients(self) -> list[BucketClient]:
         """The bucket's clients, one for each node, all with the root key."""
-        return [BucketClient(self.nodes.client(node, "AKIAROOT"), self.name) for node in self.nodes.names]
+        return [
+            BucketClient(self.nodes.client(node, "AKIAROOT"), self.name, self._awaiting_head)
+            for node in self.nodes.names
+        ]
 
     def ask(self, line: str, by: str = "root", **fields: object) -> Reply:
         """Send an admin API request about this bucket as the account `by`, and return the reply.
@@ -79,7 +87,14 @@ class Attached:
         """Send an admin API request as `ask` does, assert that its status is 200, and return the decoded JSON."""
         reply = self.ask(line, **fields)
         assert reply.status == 200, reply
+        if line in ("PUT origin", "DELETE origin"):
+            self.is_shared = line == "PUT origin" and fields.get("mode", "shared") == "shared"
         return reply.json
+
+    def pin(self, prefix: str) -> None:
+        """Pin a prefix, and wait until all pins of the bucket are ready."""
+        self.admin("POST cache/pin", prefix=prefix)
+        wait_until(lambda: all(each["is_ready"] for each in self.admin("GET cache")["pins"]))
 
     def index(self) -> list[Any]:
         """Return this bucket's entries in the archive index of every node, up to 1,000 for each node.
@@ -119,13 +134,21 @@ class Attached:
             "accepts_ignored_conditions": True,  # moto ignores If-Match when it completes an upload
         }
 
+    @contextmanager
+    def _awaiting_head(self) -> Iterator[None]:
+        """Make `BucketClient.put` wait for the HEAD that follows a shared PUT, so that tests can count requests."""
+        moto, before = self.moto, self.moto.answered_heads if self.moto else 0
+        yield
+        if moto and self.is_shared:
+            wait_until(lambda: moto.answered_heads > before, every_s=0.005)
+
 
 def unattached(nodes: Nodes, moto: Moto) -> Attached:
     """Create a bucket in Moto and pair it with an unused bucket name, without changing the cluster."""
     name = unique_name("edge-")
     origin = BucketClient(moto.client, name.replace("edge", "cloud"))
     origin.create_bucket()
-    return Attached(nodes, name, origin)
+    return Attached(nodes, name, origin, moto)
 
 
 def attached(nodes: Nodes, moto: Moto, prefix: str = "", **settings: object) -> Attached:

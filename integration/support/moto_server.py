@@ -64,6 +64,8 @@ class Moto:
         self.seen_of_site: list[str] = []
         """The requests for a cluster's fence and checkpoints, which `seen` and the other counters leave out."""
         self.most = self.received_bytes = self.sent_bytes = 0
+        self.answered_heads = 0
+        """The number of HEADs that have ended since the server's start."""
         self._writing = threading.Lock()
         self._now = 0
         self._lock = threading.Lock()
@@ -113,6 +115,7 @@ class Moto:
         finally:
             with self._lock:
                 self._now -= 1
+                self.answered_heads += environ["REQUEST_METHOD"] == "HEAD"
 
     def _moto(self, environ: dict[str, Any], start_response: Any) -> list[bytes]:
         if size_bytes := int(environ.get("CONTENT_LENGTH") or 0):  # a slow client must not hold the lock

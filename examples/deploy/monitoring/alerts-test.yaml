@@ -158,6 +158,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'amberio_pins_not_ready', values: 0x49 1x70}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioPinNotReady"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'amberio_undelivered_oldest_seconds', values: 800x59 1000x60}
     promql_expr_test:
       - *quiet

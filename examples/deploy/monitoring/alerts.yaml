@@ -203,6 +203,15 @@ groups:
           description: "`amberio origin status` has the error. Uncached reads and lists fail."
           runbook_url: docs/operate/runbooks.md#amberiooriginunreachable
 
+      - alert: AmberioPinNotReady
+        expr: max without (instance) (amberio_pins_not_ready) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A pin of {{ $labels.bucket }} is not ready for an outage."
+          description: "`amberio origin status` says what is missing, and why."
+          runbook_url: docs/operate/runbooks.md#amberiopinnotready
+
       - alert: AmberioTargetLagging
         expr: max without (instance) (amberio_undelivered_oldest_seconds) > 900
         for: 5m

@@ -38,7 +38,8 @@ function warm({ bucket }, done) {
 }
 
 function pin({ bucket }, done) {
-  ask({ ...aboutKeys("Pin", bucket), text: "Keeps these objects once they are cached. Warm fetches them.", done });
+  const text = "Reserves the space of these objects, fetches them, and keeps them ready for an outage.";
+  ask({ ...aboutKeys("Pin", bucket), text, done });
 }
 
 function evict({ bucket }, done) {
@@ -101,7 +102,7 @@ function askForJob({ fields = [], ...dialog }) {
     do {
       const request = dialog.request({ ...values, cursor: step?.next_cursor });
       step = await sendUntilAnswered(step ? { ...request, amberio: undefined } : request); // Commands lists only the first
-      const failures = Object.entries(step.skipped ?? step.failed);
+      const failures = Object.entries(step.failed ?? { ...step.missing, ...step.skipped });
       total.objects += step.objects;
       total.bytes += step.size_bytes;
       total.failures += failures.length;

@@ -3,7 +3,7 @@
 import { attach, change, isShared, placeOf, ruleText } from "../cache/settings.js";
 import { actionsOf, unpinButton } from "../cache/steering.js";
 import { $, badge, button, h, patch, rowList } from "../dom.js";
-import { counted, duration, number, size } from "../format.js";
+import { counted, duration, moment, number, size } from "../format.js";
 import { linkTo } from "../objects/listing.js";
 import { admin, ifRefused, inParallel, send, sleep } from "../requests.js";
 
@@ -53,7 +53,7 @@ function card(status) {
   const offered = actionsOf(origin);
   const actions = Object.entries(isDefault(origin) ? { Flush: offered.Flush } : { Change: change, ...offered });
   const title = isDefault(origin) ? "Default origin" : h("a", { href: linkTo(bucket) }, bucket);
-  const pins = (origin.pins ?? []).map((pin) => [`Pinned: ${bucket}/${pin}`, unpinButton(bucket, pin, refresh)]);
+  const pins = status.pins.map((pin) => [pinState(bucket, pin), unpinButton(bucket, pin.prefix, refresh)]);
   return h(
     "section.card.stack.origin",
     { "aria-label": bucket },
@@ -76,6 +76,21 @@ function card(status) {
   );
 }
 
+function pinState(bucket, pin) {
+  const facts = [
+    `${counted(pin.objects, "object")}, ${size(pin.size_bytes)}`,
+    pin.missing_objects && `${number(pin.missing_objects)} missing (${size(pin.missing_bytes)})`,
+    pin.copies === 1 ? "1 copy" : `${pin.copies} copies`,
+    `compared with the origin every ${duration(pin.interval_s)}${pin.compared_ms ? `, last on ${moment(pin.compared_ms)}` : ""}`,
+  ];
+  return h(
+    "div",
+    h("p", pin.is_ready ? badge("ready", "good") : badge("not ready", "bad"), ` Pinned: ${bucket}/${pin.prefix}`),
+    h("p.hint", facts.filter(Boolean).join("; ")),
+    pin.reasons.map((reason) => h("p.hint", reason)),
+  );
+}
+
 function settings(origin) {
   const texts = [
     (origin.mode ?? "shared").replace("_", "-").replace("none", "on demand"),
@@ -91,7 +106,7 @@ function settings(origin) {
 
 const quarantined = (nodes) => Object.entries(Object.assign({}, ...Object.values(nodes).map(({ lag }) => lag?.quarantined)));
 
-function notices({ origin, transfer, nodes }) {
+function notices({ origin, transfer, nodes, pins }) {
   const risk = origin.accepts_ignored_conditions && "A late request may replace or delete a newer object there.";
   const consequence = isShared(origin) ? "Requests with these conditions get 501." : risk;
   const done = `${counted(transfer?.objects ?? 0, "object")}, ${size(transfer?.size_bytes ?? 0)} so far`;
@@ -100,6 +115,7 @@ function notices({ origin, transfer, nodes }) {
     ...Object.entries(transfer?.failed ?? {}).map((pair) => pair.join(": ")),
     ...quarantined(nodes).map(([path, reason]) => `${path} is not shipped: ${reason}`),
     quarantined(nodes).length && "To resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH.",
+    pins[0]?.warning && `Even below a pin, ${pins[0].warning}.`,
     consequence && origin.ignored_conditions?.length && `The origin does not check ${origin.ignored_conditions.join(", ")}. ${consequence}`,
   ].filter(Boolean);
 }
