@@ -115,6 +115,17 @@ def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_evicti
     assert bucket.clients[1].get("w/01 +") and len(moto.seen) == 1
 
 
+def test_a_pinned_object_has_its_checksum_without_the_origin(nodes: Nodes, moto: Moto) -> None:
+    bucket, sizes = attached(nodes, moto), {"small": 1, "large": 5 * MIB, "partly read": MIB}
+    for key, size_bytes in sizes.items():
+        bucket.origin.put(key, bytes(size_bytes), ChecksumAlgorithm="SHA256")
+    bucket.clients[0].get("partly read", Range="bytes=0-1")
+    bucket.pin("")
+    moto.reset()
+    assert all("ChecksumSHA256" in bucket.clients[1].head_object(Key=key, ChecksumMode="ENABLED") for key in sizes)
+    assert moto.seen == []
+
+
 def test_the_file_shrinks_to_a_lower_limit_without_further_traffic(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as node:
         client = attached(node, moto).clients[0]

@@ -117,6 +117,17 @@ async def test_a_ready_pin_survives_pressure_a_power_cut_and_one_node_down(edge:
     expect("the first reason", (await edge.settled(is_ready=False))["reasons"][0], "n2 does not answer")
 
 
+@on(THREE, "shared")
+async def test_a_read_turns_to_the_second_copy_as_soon_as_the_pings_miss_a_node(edge: Edge) -> None:
+    await edge.pin()
+    await edge.settled()
+    edge.site.origin.faults.outage = "refuses"
+    await edge.admin("ChangeOrigin", ttl_s=3600)
+    await edge.site.deployment.cut_power("n2")
+    async with asyncio.timeout(8):
+        await asyncio.gather(*(edge.site.client.must(200, "GET", f"/edge/{key}", at="n1") for key in edge.bodies))
+
+
 @on(THREE)
 async def test_copies_are_restored_from_other_nodes_after_the_loss_of_a_disk(edge: Edge) -> None:
     await edge.pin()

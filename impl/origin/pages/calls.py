@@ -9,6 +9,7 @@ import msgspec
 
 from impl.base import errors
 from impl.base.errors import AmberioError, OriginError, OriginReply, OriginUnavailable
+from impl.base.request_scope import ClientWatch
 from impl.base.s3_errors import Pairs
 from impl.cluster import wire
 from impl.node.context import NodeContext
@@ -52,11 +53,13 @@ class Body(Key, frozen=True):
 class Wanted(msgspec.Struct, frozen=True, array_like=True):
     """The range of bytes that a reader wants of an object whose size it does not know yet.
 
-    As in a slice, a negative `start` counts from the end, and a `stop` of None means the end.
+    As in a slice, a negative `start` counts from the end, and a `stop` of None means the end. If `is_one_block` is true,
+    a list has shown that the object fits into a block. It is then fetched without a range, and comes with its checksum.
     """
 
     start: int = 0
     stop: int | None = None
+    is_one_block: bool = False
 
 
 class MaxAges(msgspec.Struct, frozen=True, array_like=True):
@@ -591,7 +594,8 @@ class NodeCalls(Generic[Call]):
             raise errors.PeerError(f"{node} is not a member of the cluster")
         timeout_s = LONG_S if isinstance(call, _LongCall) else BRIEF_S
         is_brief = not isinstance(call, PagesCall | HoldBlock | Inspect)
-        payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
+        sent = self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
+        payload, pages = await (sent if is_brief else self._while_up(node, sent))
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])
         if failure is None:
             result = wire.decode(response, type=response_type)
@@ -681,6 +685,18 @@ class NodeCalls(Generic[Call]):
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _while_up(self, node: str, response: Awaitable[T]) -> T:
+        """Await a response on the link for bodies, which by itself notices a silent node much later than the pings."""
+        interruption = asyncio.timeout(None)
+        watch = ClientWatch(lambda: not self._is_up(node), lambda: interruption.reschedule(0))
+        try:
+            async with interruption:
+                return await response
+        except TimeoutError:
+            raise errors.PeerError(f"{node} has stopped answering") from None
+        finally:
+            watch.end()
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
         del self._tasks[task]

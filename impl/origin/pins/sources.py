@@ -106,7 +106,7 @@ class SharedSource:
 
     async def current(self, prefix: str, keys: KeyRange, index: Agreement) -> tuple[list[CurrentObject], str]:
         return [
-            CurrentObject(key, each.size_bytes, body_of(self._key(key), each), not each.is_complete)
+            CurrentObject(key, each.size_bytes, body_of(self._key(key), each), each.is_partial or not each.is_complete)
             for key, each in index.objects.items()
             if not self.origin.may_mistake(key)
         ], keys.stop
@@ -119,7 +119,8 @@ class SharedSource:
 
     async def look_up(self, found: CurrentObject) -> CurrentObject | None:
         key = self._key(found.key)
-        await self.bucket.lookups.refresh(Refresh(key, Wanted() if found.size_bytes else None, is_awaited=True))
+        wanted = Wanted(is_one_block=True) if 0 < found.size_bytes <= self.bucket.pages.block_bytes else None
+        await self.bucket.lookups.refresh(Refresh(key, wanted, is_awaited=True))
         if (known := await self.bucket.index.get(key, ANY_AGE)) is None or known.description.etag is None:
             return None
         return CurrentObject(found.key, known.description.size_bytes, body_of(key, known.description))

@@ -120,7 +120,7 @@ class Misses:
         """
         if wanted is None or (span := self._first_range(wanted)) is None:
             return Found(await describe(client, key.key))
-        headers = _WITH_CHECKSUM | {"range": f"bytes={span}"}
+        headers = _WITH_CHECKSUM | ({} if wanted.is_one_block else {"range": f"bytes={span}"})
         try:
             response = await client.open(OriginRequest("GET", key.key, headers=headers))
         except NegativeResponse as refusal:
