@@ -53,8 +53,8 @@ class Body(Key, frozen=True):
 class Wanted(msgspec.Struct, frozen=True, array_like=True):
     """The range of bytes that a reader wants of an object whose size it does not know yet.
 
-    As in a slice, a negative `start` counts from the end, and a `stop` of None means the end. If `is_one_block` is true,
-    a list has shown that the object fits into a block. It is then fetched without a range, and comes with its checksum.
+    As in a slice, a negative `start` counts from the end, and a `stop` of None means the end. If `is_one_block` is
+    true, a list has shown that the object fits into a block. It is then fetched without a range, for its checksum.
     """
 
     start: int = 0
