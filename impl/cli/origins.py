@@ -270,6 +270,8 @@ def pin(
     objects and follows their changes, even if you interrupt the command. Run it again to change a pin's settings.
     """
     bucket, prefix = _split(keys)
+    if interval is not None and interval < 1:
+        raise CommandError(f"--interval is {duration(interval)}; use at least 1s")
     with progress(f"measuring {keys}") as shown:
         result = session.admin(
             "POST", f"/buckets/{bucket}/cache/pin", prefix=prefix, copies=copies, interval_s=interval
@@ -476,10 +478,8 @@ def _pin_in(result: object, prefix: str) -> PinStatus:
 
 
 def _held(found: PinStatus) -> str:
-    if not found.missing_objects:
-        return f"{found.objects:,} objects, {size(found.size_bytes)}"
-    objects, size_bytes = max(found.objects - found.missing_objects, 0), max(found.size_bytes - found.missing_bytes, 0)
-    return f"{objects:,} of {found.objects:,} objects, {size(size_bytes)} of {size(found.size_bytes)}"
+    lacking = f"; {found.missing_objects:,} of them ({size(found.missing_bytes)}) lack a copy"
+    return f"{found.objects:,} objects, {size(found.size_bytes)}{lacking if found.missing_objects else ''}"
 
 
 def _pin_lines(bucket: str, found: PinStatus) -> Iterator[str]:

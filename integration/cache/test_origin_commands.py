@@ -93,7 +93,11 @@ def test_no_command_reports_success_for_data_that_does_not_fit(tmp_path: Path, m
         assert refused.code and "6 objects with 6.0 MiB" in " ".join(refused.err.split())
         warmed, status = (node.amberio("origin", verb, bucket.name) for verb in ("warm", "status"))
         assert (warmed.code, status.code) == (1, 1)
-        assert "NOT WARM" in warmed.out and "NOT READY: 3 of 6 objects" in status.out and "no space" in status.out
+        assert (
+            "NOT WARM" in warmed.out
+            and "NOT READY: 6 objects, 6.0 MiB; 3 of" in status.out
+            and "no space" in status.out
+        )
         assert_moved(node.scrape(), metrics.PINS_NOT_READY, metrics.PINS_MISSING_BYTES)
 
 
