@@ -277,11 +277,12 @@ class _Verification:
             if manifest.log and not other.log:
                 if is_trace_folder(self._run_dir / "traces"):
                     self._replay_also(self._for_node_traces(other), tool, jvms)
-            elif traces.of_kinds({canary.event for canary in other.canaries} or other.kinds):
+                continue
+            # The reader of a log drops the records that its manifest ignores.
+            own = read_traces(self._run_dir, other, self._options.more_dirs) if other.log else traces
+            if own.of_kinds({canary.event for canary in other.canaries} or other.kinds):
                 self._replay_also(other, tool, jvms)
-            elif traces.of_kinds(
-                other.kinds.keys() - manifest.kinds.keys() - {manifest.start and manifest.start.event}
-            ):
+            elif own.of_kinds(other.kinds.keys() - manifest.kinds.keys() - {manifest.start and manifest.start.event}):
                 self._replay_also(replace(other, canaries=()), tool, jvms)
 
     def _for_node_traces(self, named: Manifest) -> Manifest:

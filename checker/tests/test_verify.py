@@ -340,3 +340,17 @@ def test_a_further_spec_is_replayed_even_if_the_run_has_no_event_for_its_canary(
     lock.turns(1)
     lock.add("a", "Crack", None)
     assert [each.action for each in verify(lock.write(), Options(lock.manifest)).refused_events] == ["Crack"]
+
+
+@pytest.mark.gate
+def test_a_further_spec_of_the_same_log_is_replayed(tmp_path: Path) -> None:
+    common = 'spec.module = "Bell"\nlog.files = "*.ndjson"\n'
+    (tmp_path / "Bell.tla").write_text("---- MODULE Bell ----\nVARIABLE x\nInit == x = 0\n====")
+    (tmp_path / "crack.toml").write_text(f'name = "crack"\n{common}event.Crack.action = ["x = 1", "UNCHANGED x"]')
+    (ring := tmp_path / "ring.toml").write_text(
+        f'name = "ring"\nalso = ["crack.toml"]\n{common}event.Ring.action = "UNCHANGED x"'
+    )
+    (log := tmp_path / "bell.ndjson").write_text('{"event": "Ring"}\n')
+    assert not verify(log, Options(ring)).reasons
+    log.write_text('{"event": "Ring"}\n{"event": "Crack"}\n')
+    assert [each.action for each in verify(log, Options(ring)).refused_events] == ["Crack"]
