@@ -20,6 +20,7 @@ from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import Location, Origin
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import CacheFile
+from impl.origin.disk.pins import ChangeLog
 from impl.origin.index.table import IndexTable
 from impl.origin.shared.lists import list_page
 from impl.origin.shared.misses import describe
@@ -114,7 +115,7 @@ def index(fuzzed: bytes) -> None:
     """
     objects, folders = set[str](), dict[str, bool]()
     with closing(apsw.Connection(":memory:")) as connection:
-        table = IndexTable(CacheFile(connection, ExtentFiles(Path("unused"), RealDisk()), 0), "origin")
+        table = IndexTable(CacheFile(connection, ExtentFiles(Path("unused"), RealDisk()), 0, ChangeLog(1)), "origin")
         for line in fuzzed.decode("latin-1").split("\n")[:_STEPS_MAX]:
             _step(table, line[:1], line[1:].split()[:_STEPS_MAX], objects, folders)
             assert {each.start for each in table.overlapping(below("")) if each.description.etag} == objects

@@ -250,7 +250,8 @@ def pin(
     session: Session,
     keys: Keys,
     copies: Annotated[
-        int | None, typer.Option(min=1, help="Keep each byte on this many nodes. The default is 2 in a cluster.")
+        int | None,
+        typer.Option(metavar="N", min=1, help="Keep each byte on this many nodes. The default is 2 in a cluster."),
     ] = None,
     interval: Annotated[
         float | None,
@@ -489,6 +490,8 @@ def _pin_lines(bucket: str, found: PinStatus) -> Iterator[str]:
     last = f"last at {moment(found.compared_ms)}" if found.compared_ms else "but not all keys have been yet"
     yield f"  compared with the origin every {duration(found.interval_s)}, {last}"
     yield from (f"  {reason}" for reason in found.reasons)
+    if found.is_ready and not found.objects:
+        yield "  warning: the origin lists no object with this prefix; check its spelling"
     if found.warning:
         yield f"  warning: {found.warning}"
 

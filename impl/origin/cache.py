@@ -59,7 +59,7 @@ class Cache(Job):
         self.written = WrittenPages(self._provisional, origins, context.random)
         self.blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced, context.tracer)
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
-        trace = IndexTrace(events, context.random)
+        self.trace = trace = IndexTrace(events, context.random)
         self.index = Index(Terms(context, registers), self._calls, trace, context.random)
         self.replica = IndexReplica(store, trace, context.clock, context.random, context.settings.advanced)
         self._lookups = Lookups(self.index, self._calls, origins, Misses(context.topology.node_id, blocks, self.pages))

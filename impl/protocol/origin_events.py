@@ -70,7 +70,7 @@ class Forget(_Timed, frozen=True, kw_only=True):
 
 class _OfPages(_Event, frozen=True, kw_only=True):
     region: Annotated[str, Meta(description="a part of one key of one origin, in the cache of one node")]
-    version: Annotated[str, Meta(description="the origin's ETag, or the identity in the label of a shipped object")]
+    version: Annotated[str, Meta(description="the origin's ETag, or the label or digest of a shipped object")]
     places: tuple[Place, ...]
 
 
@@ -78,12 +78,14 @@ class Fetch(_OfPages, frozen=True, kw_only=True):
     """A node caches pages of one version of an object.
 
     `exchange` identifies the requests that fetched the pages for `origin_key`. It is empty if another request already
-    had the bytes, and for the record of a version. If `is_labelled` is true, `version` ends with a generation.
+    had the bytes, and for the record of a version. If `is_labelled` is true, the origin's object was recognised by
+    `label`, which ends with a generation.
     """
 
     exchange: str
     origin_key: str
     is_labelled: bool
+    label: str = ""
 
 
 class Send(_OfPages, frozen=True, kw_only=True):

@@ -55,7 +55,7 @@ def agreement(keys: KeyRange, replicas: Sequence[Sequence[Entry]], majority: int
     starts = sorted({keys.start, *(border for border in borders if border in keys)})
     objects, unknown, disputed = {}, [], []
     for ends, *states in zip(
-        pairwise((*starts, keys.stop)), *(_states(each, starts) for each in replicas), strict=True
+        pairwise((*starts, keys.stop)), *(states_at(each, starts) for each in replicas), strict=True
     ):
         known, piece = [each for each in states if each], KeyRange(*ends)
         if (state := presumed_by(known, majority)) is None:
@@ -85,7 +85,7 @@ def merged(entry: Entry, following: Entry) -> Entry | None:
     return replace(entry, stop=following.stop, note=older, suspicion=max(entry.suspicion, following.suspicion))
 
 
-def _states(entries: Sequence[Entry], keys: Sequence[str]) -> Iterator[Description | None]:
+def states_at(entries: Sequence[Entry], keys: Sequence[str]) -> Iterator[Description | None]:
     """Yield what one replica's entries say of each of some sorted keys, or None for a key that it does not know."""
     at = 0
     for key in keys:

@@ -93,7 +93,7 @@ def test_a_fetch_that_breaks_off_frees_its_pages() -> None:
         yield bytes(BODY_BYTES)
         raise ReplacedMeanwhile("it has changed")
 
-    store = Mock(read=AsyncMock(return_value={}), put=lambda _: asyncio.sleep(0))
+    store = Mock(read=AsyncMock(return_value={}), put=lambda _: asyncio.sleep(0), is_pinned=lambda *_: False)
     blocks = Blocks(store, Mock(spawn=asyncio.create_task), fetch, ADVANCED_DEFAULTS, NoTrace())
 
     async def read() -> None:

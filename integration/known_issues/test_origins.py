@@ -12,10 +12,11 @@ from impl.origin.bucket import labels
 from impl.origin.bucket.fence import read_fence
 from impl.origin.client.link import SILENT_AFTER_S
 from impl.origin.tests.test_trouble import DENIED, OK, Store
+from integration.origin.real_stores import attach, filled, running_store
 from integration.simulation.scripted import simulated
 from integration.support import moto_server
 from integration.support.attached import Attached, attached, unattached
-from integration.support.cluster import Nodes, running
+from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
 from tracegen.amberio.cluster.scripting import expect, until
@@ -157,3 +158,17 @@ def test_an_origin_that_takes_writes_below_only_one_prefix_is_healthy() -> None:
     expect("the error of an allowed write", store.request("public", "PUT"), None)
     store.request("private", "PUT")
     assert store.trouble() is None
+
+
+@pytest.mark.deep
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A key that MinIO hides from its lists gets 404 in an outage"
+)
+def test_a_ready_pin_has_an_object_below_another_object_at_minio(nodes: Nodes, tmp_path: Path) -> None:
+    with running_store("minio", tmp_path) as store:
+        bucket = attach(nodes, filled(store, ["p/a"]))
+        bucket.put("p/a/b", b"hidden")
+        bucket.admin("POST cache/pin", prefix="p/")
+        wait_until(lambda: not bucket.admin("GET cache")["pins"][0]["is_fetching"])
+        (pin,) = bucket.admin("GET cache")["pins"]
+    assert pin["objects"] == 2 or not pin["is_ready"]

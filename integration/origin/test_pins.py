@@ -224,9 +224,35 @@ async def test_a_refused_object_is_reported_and_tried_again_after_the_next_compa
     await edge.check_outage()
 
 
+@on(ONE)
+async def test_a_pin_is_not_ready_if_the_object_with_the_name_of_its_folder_does_not_fit(edge: Edge) -> None:
+    edge.put_at_origin(4 * MIB, "p")
+    await edge.admin("InvalidateCache")
+    await edge.pin()
+    expect("the reasons", (await edge.settled(is_ready=False))["reasons"], ["'p': no space on n1"])
+
+
+@on(ONE, "shared")
+async def test_a_pin_whose_list_the_origin_refuses_has_nothing_left_to_try(edge: Edge) -> None:
+    await edge.pin()
+    await edge.settled()
+    edge.site.origin.route("n1").faults.refuse = 1.0
+    await edge.admin("InvalidateCache")
+    expect("the reason", "AccessDenied" in (await edge.settled(is_ready=False))["reasons"][0], True)
+
+
+@on(ONE)
+async def test_warming_reports_exactly_the_objects_that_have_not_stayed(edge: Edge) -> None:
+    expect("what is missing", (await edge.admin("WarmCache", prefix="p/"))["missing"], {})
+    edge.put_at_origin(5 * MIB, "q/large")
+    await edge.admin("InvalidateCache", prefix="q/")
+    expect("what is missing", [*(await edge.admin("WarmCache", prefix="q/"))["missing"]], ["q/large"])
+
+
 @on(ONE, "write_back")
 async def test_an_evicted_object_stays_pinned_if_its_tags_change_in_an_outage(edge: Edge) -> None:
-    await edge.put("p/written", 100 * KIB)
+    """The object takes more than half of the pin's space, so a second copy would not fit."""
+    await edge.put("p/written", 1500 * KIB)
     await edge.site.operator.flush("edge")
     await asyncio.sleep(60)
     expect("whether it was evicted", (await edge.admin("EvictCache", prefix="p/w"))["size_bytes"] >= 100 * KIB, True)
@@ -234,6 +260,8 @@ async def test_an_evicted_object_stays_pinned_if_its_tags_change_in_an_outage(ed
     await edge.settled()
     edge.site.origin.faults.outage = "refuses"
     await edge.site.client.must(200, "PUT", "/edge/p/written?tagging", tagging("a", "b").encode())
+    expect("the next read", (await edge.site.client.ask("GET", "/edge/p/written")).status, 200)
+    await edge.settled()
     await edge.check_outage()
 
 

@@ -102,6 +102,7 @@ class _Event(msgspec.Struct):
     origin_key: str = ""
     version: str = ""
     is_labelled: bool = False
+    label: str = ""
     request: str = ""
     key: list[dict[str, str]] = []
 
@@ -320,7 +321,7 @@ def _claim_of(event: _Event) -> TraceClaim | None:
     if kind == "Ask" and event.source == "origin":
         return TraceClaim(kind, node, event.lookup, _end_of_key(event.subject), event.etag)
     if kind == "Fetch" and event.exchange:
-        generation = event.version.rpartition(" ")[2]
+        generation = (event.label or event.version).rpartition(" ")[2]
         if event.is_labelled and generation.isdecimal():
             return TraceClaim(kind, node, event.exchange, event.origin_key, "", int(generation))
         return TraceClaim(kind, node, event.exchange, event.origin_key, event.version)

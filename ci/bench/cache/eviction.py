@@ -17,6 +17,7 @@ import apsw
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import CacheFile, Name
+from impl.origin.disk.pins import ChangeLog
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
 PAGES, CACHED_PAGES, ROUNDS = 20_000, 1000, 20
@@ -45,7 +46,8 @@ def _trace(skew: float) -> Iterator[int]:
 
 def _ours(trace: list[int]) -> float:
     no_files = ExtentFiles(Path(), MemoryDisk(MemoryQuota(0)))
-    file, hits, misses = CacheFile(apsw.Connection(":memory:"), no_files, len(PAGE)), Counter[Name](), 0
+    file = CacheFile(apsw.Connection(":memory:"), no_files, len(PAGE), ChangeLog(1))
+    hits, misses = Counter[Name](), 0
     for page in trace:
         if file.read(name := Name("origin", b"key", "etag", page * len(PAGE)), name.start + len(PAGE)):
             hits[name] += len(PAGE)

@@ -334,7 +334,7 @@ class CacheFile:
                 self._queues[pin] = queue = max((_Queue.FIRST_PIN - 1, *self._queues.values())) + 1
                 row = (queue, bucket, pin.origin, pin.prefix.encode(), pin.size_bytes)
                 self._execute("insert into reservations values(?, ?, ?, ?, ?)", row)
-                for keys in keys_of(pin.prefix):
+                for keys in keys_of(pin.prefix):  # Their losses have not been recorded so far.
                     self._changes.add(pin.origin, keys)
             for old in removed:
                 heirs = (

@@ -2,11 +2,11 @@
 
 import threading
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import islice
 from typing import Final, NamedTuple
 
-from impl.protocol.key_ranges import KeyRange, union
+from impl.protocol.key_ranges import KeyRange, below, union
 from impl.protocol.pins import covers
 
 BLOCKS_SHARE: Final = 0.8
@@ -59,18 +59,22 @@ class ChangeLog:
         self._lock = threading.Lock()
         self._log = deque[tuple[str, KeyRange]](maxlen=ranges_max)
         self._position = 0
+        self.on_change: Callable[[str | None, KeyRange], None] = lambda origin, keys: None
+        """A function that is called after each change has been recorded. An origin of None stands for all."""
 
     def add(self, origin: str, keys: KeyRange) -> None:
         """Record a change of some keys of an origin."""
         with self._lock:
             self._log.append((origin, KeyRange(keys.start, keys.stop)))
             self._position += 1
+        self.on_change(origin, keys)
 
     def add_everything(self) -> None:
         """Record that any key may have changed."""
         with self._lock:
             self._log.clear()
             self._position += 1
+        self.on_change(None, below(""))
 
     def since(self, position: int, origin: str) -> tuple[int, list[KeyRange] | None]:
         """Return the log's position, and an origin's changed keys since an earlier one, or None if unknown."""

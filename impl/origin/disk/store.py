@@ -290,6 +290,8 @@ class CacheStore:
             if self.trouble is None:
                 log.error("the cache's file has failed, and is emptied", file=str(self._path), reason=str(error))
             self.used_bytes, self.trouble = 0, f"{self._path}: {error}"
+            if self.pins.held_bytes:
+                self.changes.add_everything()
             self._close_file()
             with suppress(OSError):  # `_open` tries again
                 self._delete_file()
@@ -308,12 +310,13 @@ class CacheStore:
             self._delete_file()
         self._connection = apsw.Connection(str(self._path), vfs=self._disk.vfs)
         self._file = file = CacheFile(self._connection, self._extents, self._advanced.cache_row_bytes_max, self.changes)
+        if file.pins.held_bytes:  # The last process may have lost something without recording it.
+            self.changes.add_everything()
         return file
 
     def _close_file(self) -> None:
         connection, self._connection, self._file = self._connection, None, None
         self.pins = PinSpace()
-        self.changes.add_everything()
         if connection is not None:
             with suppress(apsw.Error):
                 connection.close(True)

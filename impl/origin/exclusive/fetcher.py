@@ -201,8 +201,10 @@ def body_of(tier: OriginTier, path: str, head: Head) -> Body:
     """Return the `Body` that identifies the bytes of a head's current version in the page cache."""
     if head.is_imported and not is_version(path):
         return body_at(tier, path, etag_at_origin(head), head.stored_bytes)
-    version = records.name_of(head) if is_version(path) else labels.body_id(head)
-    return body_at(tier, path, version, head.stored_bytes, is_labelled=True)
+    if is_version(path):
+        return body_at(tier, path, records.name_of(head), head.stored_bytes, is_labelled=True)
+    body = body_at(tier, path, labels.body_id(head), head.stored_bytes, is_labelled=True)
+    return replace(body, digest=sha256([ref.digest.encode() for ref in head.parts])[:32]) if head.parts else body
 
 
 async def _open(tier: OriginTier, body: Body, start: int, stop: int) -> Fetched:

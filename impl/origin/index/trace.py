@@ -30,7 +30,7 @@ class IndexTrace:
 
     def restart(self) -> None:
         """Write the event Restart for all keys. Call this once, before any other event of the replica."""
-        self._trace.emit("Restart", key=[{"start": ""}])
+        self.emit_everywhere("Restart")
 
     def new_id(self) -> str:
         """Return a random id for a request in the trace, or "" if tracing is off."""
@@ -40,6 +40,10 @@ class IndexTrace:
         """Write an event that has the same fields for all keys in some ranges."""
         if self.is_on:
             self.emit_parts(event, origin_id, ((keys, {}) for keys in ranges), **fields)
+
+    def emit_everywhere(self, event: str) -> None:
+        """Write an event for all keys of all origins."""
+        self._trace.emit(event, key=[{"start": ""}])
 
     def emit_parts(self, event: str, origin_id: str, parts: Iterable[Part], **fields: object) -> None:
         """Write an event that has further fields for each of its ranges, unless it has no range."""

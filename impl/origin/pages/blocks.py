@@ -82,7 +82,7 @@ async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pi
 
 def stored_version(body: Body, page_bytes: int) -> str:
     """Return the `Name.version` under which the store keeps a body's pages."""
-    return f"{body.etag} {body.size_bytes:x} {page_bytes:x}"
+    return f"{body.version} {body.size_bytes:x} {page_bytes:x}"
 
 
 class Blocks:

@@ -42,12 +42,21 @@ class Body(Key, frozen=True):
     `path` is the path in the cluster if the origin is exclusive, and otherwise "". If `is_labelled` is true, `etag` is
     instead an identifier from the metadata that the cluster shipped: `labels.body_id` for an object, or
     `records.name_of` for a version.
+
+    A label changes with the object's tags. If the cluster knows the digests of a body's parts, `digest` combines them,
+    and takes the place of `etag` in the names of the pages, which therefore outlast such a change.
     """
 
     etag: str
     size_bytes: int
     path: str = ""
     is_labelled: bool = False
+    digest: str = ""
+
+    @property
+    def version(self) -> str:
+        """The text that tells these bytes from all others that the key has had."""
+        return self.digest or self.etag
 
 
 class Wanted(msgspec.Struct, frozen=True, array_like=True):
@@ -447,20 +456,28 @@ class ListShipments(_Call, frozen=True):
 
 
 class PollPin(_Call, frozen=True):
-    """A call for a node's `PinReport` on the pin of a prefix. The other fields are those of its last report."""
+    """A call for a node's `PinReport` on the pin of a prefix.
+
+    `maintainer` is the caller's id in traces. The other fields are those of the node's last report.
+    """
 
     pin: Key
+    maintainer: str = ""
     process: str = ""
     position: int = 0
 
 
 class Inspect(_Call, frozen=True):
-    """A call for a node's `Holdings` in a range, for up to `limit` keys. Only the entries of `term` count."""
+    """A call for a node's `Holdings` in a range, for up to `limit` keys. Only the entries of `term` count.
 
-    origin_id: str
+    The range is below `prefix`. `maintainer` is the caller's id in traces, or None if the call is not for a pin.
+    """
+
+    prefix: Key
     keys: KeyRange
     term: int
     limit: int
+    maintainer: str | None
 
 
 class HoldBlock(_Call, frozen=True):

@@ -37,11 +37,12 @@ class PageTrace:
         for region, places in self._by_region(body, start, content):
             fetch = events.Fetch(
                 region=region,
-                version=body.etag,
+                version=body.version,
                 places=places,
                 exchange="" if is_version(body.path) else exchange,
                 origin_key=body.key,
                 is_labelled=body.is_labelled,
+                label=body.etag if body.is_labelled else "",
             )
             self._tracer.emit(fetch)
         self._tracer.flush()
@@ -50,7 +51,7 @@ class PageTrace:
         """Emit Send events for the pages, beginning at the offset `start`, from which a reader is served."""
         if self._tracer.is_complete:
             for region, places in self._by_region(body, start, content):
-                self._tracer.emit(events.Send(region=region, version=body.etag, places=places))
+                self._tracer.emit(events.Send(region=region, version=body.version, places=places))
 
     def _by_region(self, body: Body, start: int, content: bytes | memoryview) -> Iterator[tuple[str, tuple[str, ...]]]:
         view, size = memoryview(content), self._page_bytes

@@ -18,6 +18,7 @@ from impl.origin.disk.pins import Reservation
 from impl.origin.index.replica import ENTRY_MEMORY_BYTES
 from impl.origin.index.table import IndexTable
 from impl.origin.pages import calls
+from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import age_s
 from impl.protocol.key_ranges import KeyRange, only
 from impl.protocol.upgrade import Feature
@@ -26,13 +27,17 @@ from impl.protocol.upgrade import Feature
 class PinHolder:
     """The handler of the calls that the maintainers of pins send to this node."""
 
-    def __init__(self, context: NodeContext, cache: Cache) -> None:
+    def __init__(self, context: NodeContext, cache: Cache, trace: PinTrace) -> None:
+        self._trace = trace
         self._context = context
         self._cache = cache
         self._store = cache.store
         self._applying = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        self._origins: dict[str, Origin] = {}
+        """The origin of each bucket whose pins this process has applied."""
         self._polls = count()
         self._latest_polls: dict[calls.Key, str] = {}
+        cache.store.changes.on_change = trace.change
         context.store.registers.follow(self._log_register)
 
     async def apply(self, bucket: str) -> Origin | None:
@@ -41,6 +46,8 @@ class PinHolder:
             origin = await self._cache.origins.of(bucket)
             pins = origin.all_pins if origin and self._context.version.has(Feature.CACHE_INDEX) else ()
             wanted = {Reservation(bucket, origin.id, pin.prefix, pin.reserved_bytes) for pin in pins if origin}
+            self._origins.pop(bucket, None)
+            self._origins |= {bucket: origin} if origin and pins else {}
             await self._store.reserve(bucket, wanted)
         return origin
 
@@ -50,13 +57,15 @@ class PinHolder:
             case calls.PollPin():
                 return await self._poll(call)
             case calls.Inspect():
-                lost = calls.Holdings(call.keys.stop)
-                return await self._store.on_thread(partial(self._store.with_file, partial(self._inspect, call), lost))
+                inspect = partial(self._inspect, call, self._origins.get(call.prefix.bucket))
+                nothing = calls.Holdings(call.keys.stop)
+                return await self._store.on_thread(partial(self._store.with_file, inspect, nothing))
             case calls.HoldBlock():
                 return await self._cache.blocks.hold(call)
             case calls.ReleaseBlocks():
                 if self._latest_polls.get(call.pin) != call.poll:
                     raise NotReady("a later round has begun")
+                self._trace.release(call.pin.origin_id, call.blocks)
                 await self._store.release(call.pin.origin_id, call.blocks)
                 return None
             case calls.FindParts():
@@ -65,8 +74,10 @@ class PinHolder:
 
     async def _poll(self, call: calls.PollPin) -> calls.PinReport:
         await self.apply(call.pin.bucket)
+        self._latest_polls = {pin: poll for pin, poll in self._latest_polls.items() if not _overlap(pin, call.pin)}
         poll = self._latest_polls[call.pin] = f"{self._process} {next(self._polls)}"
         origin_id, prefix, space = call.pin.origin_id, call.pin.key, await self._store.measure_pins()
+        self._trace.poll(call.maintainer, call.pin)
         position, changed = self._store.changes.since(call.position, origin_id)
         inside = [pin for pin in space.held_bytes if pin.origin == origin_id and pin.prefix.startswith(prefix)]
         return calls.PinReport(
@@ -80,20 +91,31 @@ class PinHolder:
             is_full=any(space.free_bytes(pin, for_entry=True) < ENTRY_MEMORY_BYTES for pin in inside),
         )
 
-    def _inspect(self, call: calls.Inspect, file: CacheFile) -> calls.Holdings:
-        """Return this node's entries and extents. All that it reports below a pin is then held, and on the disk."""
-        table, now = IndexTable(file, call.origin_id), self._cache.replica.now(call.term)
+    def _inspect(self, call: calls.Inspect, origin: Origin | None, file: CacheFile) -> calls.Holdings:
+        """Return this node's entries and extents. All that it reports below a pin is then held, and on the disk.
+
+        A maintainer gets nothing if its term is over, or if this node would not log the loss of what it reports.
+        """
+        origin_id = call.prefix.origin_id
+        table, now = IndexTable(file, origin_id), self._cache.replica.now(call.term)
         found = list(islice(table.overlapping(call.keys), call.limit + 1))
+        is_pinned = any((pin.origin, pin.prefix) == (origin_id, call.prefix.key) for pin in file.pins.held_bytes)
+        is_current = origin and origin.id == origin_id and all(each.note.term <= call.term for each in found)
+        if call.maintainer is not None and not (is_pinned and is_current):
+            return calls.Holdings(call.keys.stop)
         keys = KeyRange(call.keys.start, found.pop().start if len(found) > call.limit else call.keys.stop)
-        extents, stop = file.extents(call.origin_id, keys, call.limit)
+        extents, stop = file.extents(origin_id, keys, call.limit)
         with file.changing_entries():
             for entry in (each for each in found if each.note.term < call.term):
                 table.discard(entry)
             valid = [entry for entry in found if entry.note.term == call.term and entry.start < stop]
-            unheld = file.hold_entries(call.origin_id, [each.start for each in valid if each.description.etag])
+            unheld = file.hold_entries(origin_id, [each.start for each in valid if each.description.etag])
         file.sync_held()
         oldest_s = max((age_s(entry.note, now) for entry in valid), default=0.0)
-        return calls.Holdings(stop, valid, extents, oldest_s, unheld)
+        holdings = calls.Holdings(stop, valid, extents, oldest_s, unheld)
+        if call.maintainer and origin:
+            self._trace.inspect(call.maintainer, origin, call.keys, holdings)
+        return holdings
 
     def _log_register(self, path: str, before: Register, after: Register) -> None:
         if self._store.pins.held_bytes and before.head != after.head:
@@ -105,3 +127,8 @@ class PinHolder:
     @cached_property
     def _process(self) -> str:
         return self._context.random.token()[:16]
+
+
+def _overlap(one: calls.Key, other: calls.Key) -> bool:
+    """Return whether two pins have keys in common, as a pin has with those that it has replaced."""
+    return one.origin_id == other.origin_id and (one.key.startswith(other.key) or other.key.startswith(one.key))

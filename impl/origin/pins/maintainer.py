@@ -36,6 +36,7 @@ from impl.origin.pages.calls import Key, PinCalls, PinReport, PollPin, Readiness
 from impl.origin.pins.repair import Lack, Repair, is_addressable, single_keys
 from impl.origin.pins.sources import CurrentObject, Source, listing
 from impl.origin.pins.survey import Placement, Survey, Surveyor
+from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import UNKNOWN_AGE_S, Freshness
 from impl.protocol.key_ranges import KeyRange, below
 from impl.protocol.pins import keys_of
@@ -107,6 +108,7 @@ class Maintainer(Job):
         context: NodeContext,
         cache: Cache,
         calls: PinCalls,
+        trace: PinTrace,
         name: Key,
         pin: Pin,
         source_of: Callable[[Key], Awaitable[Source]],
@@ -116,6 +118,7 @@ class Maintainer(Job):
         self._advanced = context.settings.advanced
         self._cache = cache
         self._calls = calls
+        self._trace, self._id = trace, trace.new_id()
         self._name = name
         self.pin = pin
         self._source_of = source_of
@@ -128,7 +131,10 @@ class Maintainer(Job):
         self._suspects: dict[str, None] = {}
         self._listed: list[KeyRange] = []
         """The keys that have been compared with the origin since the last poll."""
-        self._trouble = self._comparison_trouble = ""
+        self._trouble = ""
+        self._comparison_error: AmberioError | None = None
+        self._is_folder_an_object = False
+        """Whether the key `a` of the pin `a/` has an object, at an origin that may then list nothing below it."""
         self._compared_s, self._comparisons = -math.inf, 0
         """The end of the last attempt to compare, and the number of attempts since the listing was last up to date."""
         self._is_wanted = asyncio.Event()
@@ -175,6 +181,8 @@ class Maintainer(Job):
         except AmberioError as error:
             self._trouble = str(error)
         self._latest, self._latest_s = self._readiness(), self._clock.monotonic_s()
+        if self._latest.is_ready:
+            self._trace.report(self._id, self._name)
         this_round.set_result(self._latest)
 
     async def _until_wanted(self) -> None:
@@ -187,9 +195,11 @@ class Maintainer(Job):
         """Mark the segments in which any node has seen a change (spec: Poll), and return the tools for this round."""
         source, term = await self._source_of(self._name), await self._cache.index.term()
         members, now_s = sorted(self._calls.nodes()), self._clock.monotonic_s()
-        polls = dict.fromkeys(self._calls.live_nodes(), PollPin(self._name))
+        pin = self.pin
+        self._trace.begin(self._id, self._name, members, term, pin.copies, source.origin)
+        polls = dict.fromkeys(self._calls.live_nodes(), PollPin(self._name, self._id))
         polls |= {
-            node: PollPin(self._name, last.process, last.position)
+            node: PollPin(self._name, self._id, last.process, last.position)
             for node, last in self._reports.items()
             if node in polls
         }
@@ -200,7 +210,7 @@ class Maintainer(Job):
             node: self._silent_since_s.get(node, now_s) for node in members if node not in self._reports
         }
         holders = tuple(node for node in members if now_s - self._silent_since_s.get(node, now_s) < REPLACE_AFTER_S)
-        placement = Placement(self._name.origin_id, holders, self.pin.copies, self._cache.pages.block_bytes)
+        placement = Placement(self._name.origin_id, holders, pin.copies, self._cache.pages.block_bytes)
         nodes, free_bytes = tuple(sorted(self._reports)), {node: its.free_bytes for node, its in self._reports.items()}
 
         changes, self._listed = [self._listed, *(report.changed for report in self._reports.values())], []
@@ -214,7 +224,7 @@ class Maintainer(Job):
             segment.is_changed |= any(free_bytes.get(node, 0) >= size for node, size in segment.wanted_bytes.items())
 
         limit, page_bytes = self._advanced.job_page_rows, self._advanced.cache_page_bytes
-        surveyor = Surveyor(self._calls, source, self.pin.prefix, term, nodes, limit, page_bytes)
+        surveyor = Surveyor(self._calls, self._trace, self._id, source, self._name, term, nodes, limit, page_bytes)
         return surveyor, Repair(
             self._calls, source, placement, self._name, self._reports, free_bytes, self._refusals, self._turns
         )
@@ -246,7 +256,8 @@ class Maintainer(Job):
             segment.is_unlisted = len(single_keys(survey, repair.source)) < len(survey.index.disputed)
             segment.compared_s = self._clock.monotonic_s() - survey.age_s
         else:  # The key `a` is not below the pin `a/`, so the origin's policy may well protect it.
-            lacks = [lack for lack in lacks if not lack.is_blocked]
+            lacks = [lack for lack in lacks if not repair.refusal_of(lack)]
+            self._is_folder_an_object = bool(survey.objects) and repair.source.origin.merges_slashes
         segment.summarise(lacks)
         segment.is_changed = False
         self._suspects |= dict.fromkeys(survey.index.suspect[: SUSPECTS_MAX - len(self._suspects)])
@@ -260,13 +271,10 @@ class Maintainer(Job):
         survey, lacks = await self._survey(segment, surveyor, repair)
         tried = [lack for lack in lacks if not lack.is_blocked and (lack.is_local or not self._outage())]
         supplied, missing = repair.supplied, len(lacks)
-        complete = await repair.supply(survey, tried, self._advanced.job_concurrency)
-        if len(complete) == len(tried) and not survey.is_moving(repair.placement):
-            segment.summarise([lack for lack in lacks if lack.key not in complete])
-        else:
-            failed = {lack.key: lack for lack in tried if lack.has_failed}
-            _, lacks = await self._survey(segment, surveyor, repair)
-            segment.summarise([failed.get(lack.key, lack) for lack in lacks])
+        await repair.supply(survey, tried, self._advanced.job_concurrency)
+        failed = {lack.key: lack for lack in tried if lack.has_failed}
+        _, lacks = await self._survey(segment, surveyor, repair)  # Only a survey is evidence (spec: MayReport).
+        segment.summarise([failed.get(lack.key, lack) for lack in lacks])
         has_advanced = repair.supplied > supplied or segment.missing_objects < missing or not missing
         segment.failures = 0 if has_advanced else segment.failures + 1
         segment.retry_at_s = self._clock.monotonic_s() + _retry_s(segment.failures)
@@ -286,15 +294,15 @@ class Maintainer(Job):
         if is_due and now_s - self._compared_s >= min(2 ** min(self._comparisons, 20), self.pin.interval_s):
             try:
                 await self._compare(await self._source_of(self._name))
-                self._comparison_trouble = ""
+                self._comparison_error = None
             except AmberioError as error:
-                self._comparison_trouble = str(error)
+                self._comparison_error = error
             self._compared_s, self._comparisons = self._clock.monotonic_s(), self._comparisons + 1
             self._is_wanted.set()
 
     async def _confirm(self, source: Source, key: str) -> None:
         with suppress(AmberioError):  # The entry still serves, and the next survey of its segment finds it again.
-            name, confirmed = replace(self._name, key=key), Freshness(math.inf)
+            name, confirmed = replace(self._name, key=key), Freshness(source.origin.ttl_s)
             if is_addressable(source, key) and not await self._cache.index.get(name, confirmed):
                 await source.refresh(key)
 
@@ -317,12 +325,16 @@ class Maintainer(Job):
     def _readiness(self) -> Readiness:
         segments, now_s = self._segments, self._clock.monotonic_s()
         is_changed, is_unlisted = any(one.is_changed for one in segments), any(one.is_unlisted for one in segments)
-        needs_origin = any(one.can_repair for one in segments) or (is_unlisted and not self._is_full())
-        why_unlisted = "no space for the listing" if self._is_full() else self._comparison_trouble or "not listed yet"
+        error, objects = self._comparison_error, sum(one.objects for one in segments)
+        may_list = not self._is_full() and (error is None or error.status == 503)
+        needs_origin = any(one.can_repair for one in segments) or (is_unlisted and may_list)
+        why_unlisted = "no space for the listing" if self._is_full() else error or "not listed yet"
+        may_be_hidden = self._is_folder_an_object and not (objects or is_changed or is_unlisted)
         reasons = [
             self._trouble or (is_changed and _UNCHECKED),
             *(f"{node} does not answer" for node in self._silent_since_s),
             is_unlisted and f"some keys are unknown: {why_unlisted}",
+            may_be_hidden and f"{self.pin.prefix[:-1]!r} is an object, so this origin may list nothing below it",
             *(
                 f"{key!r}{f' and {count - 1:,} more' if count > 1 else ''}: {reason}"
                 for reason, (count, key) in _counted(pair for one in segments for pair in one.reasons.items()).items()
@@ -333,7 +345,7 @@ class Maintainer(Job):
         return Readiness(
             is_ready=not any(reasons),
             is_fetching=bool(self._trouble) or is_changed or needs_origin,
-            objects=sum(one.objects for one in segments),
+            objects=objects,
             size_bytes=sum(one.size_bytes for one in segments),
             missing_objects=sum(one.missing_objects for one in segments),
             missing_bytes=sum(one.missing_bytes for one in segments),

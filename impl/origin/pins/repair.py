@@ -14,7 +14,6 @@ from impl.origin.disk.file import held_size_bytes
 from impl.origin.pages.calls import HoldBlock, Key, PinCalls, PinReport, ReleaseBlocks
 from impl.origin.pins.sources import CurrentObject, Source
 from impl.origin.pins.survey import Placement, Survey
-from impl.protocol.key_ranges import is_within
 
 REFUSALS_MAX: Final = 10_000
 NOT_FETCHED: Final = "not fetched yet"
@@ -103,38 +102,36 @@ class Repair:
                 is_written = found.head is not None and not found.head.is_imported
                 is_local = not found.needs_lookup and (is_written or bool(survey.extents_of(found)))
                 lack = Lack(found.key, found, NOT_COPIED if is_local else NOT_FETCHED, is_local=is_local)
-                if not self._refusal_of(lack):
+                if not self.refusal_of(lack):
                     free_bytes = {node: size - needed[node] for node, size in free_bytes.items()}
             if not (lack.is_blocked and found.key in lacks):
                 lacks[found.key] = lack
         for lack in lacks.values():
-            if reason := self._refusal_of(lack):
+            if reason := self.refusal_of(lack):
                 lack.reason, lack.is_blocked = reason, True
         return list(lacks.values()), wanted_bytes
 
-    async def supply(self, survey: Survey, lacks: list[Lack], concurrency: int) -> set[str]:
-        """Try to supply these lacks, and return the keys that are sure to be complete. A failure becomes the reason."""
-        waiting, complete = iter(sorted(lacks, key=lambda lack: not lack.is_local)), set[str]()
+    async def supply(self, survey: Survey, lacks: list[Lack], concurrency: int) -> None:
+        """Try to supply these lacks. A failure becomes the reason of its lack."""
+        waiting = iter(sorted(lacks, key=lambda lack: not lack.is_local))
 
         async def work() -> None:
             while not self.is_over and (lack := next(waiting, None)):
                 try:
-                    if await self._supply(survey, lack) and not is_within(lack.key, survey.index.disputed):
-                        complete.add(lack.key)
+                    await self._supply(survey, lack)
                 except AmberioError as error:
                     lack.reason, lack.is_blocked, lack.has_failed = str(error), error.status != 503, True
                     if lack.is_blocked and len(self.refusals) < REFUSALS_MAX:
                         self.refusals[lack.key] = lack.found, lack.reason
 
         await asyncio.gather(*(work() for _ in lacks[:concurrency]))
-        return complete
 
-    def _refusal_of(self, lack: Lack) -> str:
+    def refusal_of(self, lack: Lack) -> str:
+        """Return the reason with which the origin has refused a key since the last comparison, or ""."""
         found, reason = self.refusals.get(lack.key, (None, ""))
         return reason if found == lack.found else ""
 
-    async def _supply(self, survey: Survey, lack: Lack) -> bool:
-        """Supply one lack, and return whether the key is complete. After a lookup, only a new survey shows that."""
+    async def _supply(self, survey: Survey, lack: Lack) -> None:
         found = lack.found
         if found is None:
             async with self.turns:
@@ -143,19 +140,18 @@ class Repair:
             async with self.turns:
                 found = await self.source.look_up(found)
         if found is None or found.body is None:
-            return False
+            return
         needed = survey.lacking_bytes(found, self.placement)
         if any(size > self.free_bytes.get(node, size) for node, size in needed.items()):
-            return False  # The lookup has shown a larger object.
+            return  # The lookup has shown a larger object.
         lacking = list(survey.lacking(found, self.placement).items())
         for first in range(0, len(lacking), CONCURRENCY):
             if first and self.is_over:
-                return False
+                return
             await each(partial(self._copy, found), lacking[first : first + CONCURRENCY])
-        return found is lack.found and all(node in self.free_bytes for _, nodes in lacking for node in nodes)
 
     async def _copy(self, found: CurrentObject, block: tuple[range, Sequence[str]]) -> None:
-        """Read a block, and have some nodes hold it (spec: Hold). Silent nodes are skipped."""
+        """Read a block, and have some nodes hold it (spec: Gain). Silent nodes are skipped."""
         span, nodes = block[0], [node for node in block[1] if node in self.free_bytes]
         if not nodes:
             return

@@ -23,6 +23,7 @@ from impl.origin.pins.holder import PinHolder
 from impl.origin.pins.maintainer import EVERY_S, Maintainer
 from impl.origin.pins.sources import CurrentObject, ExclusiveSource, SharedSource, Source, listing
 from impl.origin.pins.survey import Placement, Survey, Surveyor
+from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import Page, partition_of
 from impl.protocol.key_ranges import KeyRange, below
 from impl.protocol.pins import Agreement
@@ -42,7 +43,8 @@ class Pins(Job):
         self._requests = origins.registers.requests
         self._tiering = tiering
         self._calls = PinCalls(context, self.respond)
-        self.holder = PinHolder(context, origins.cache)
+        self._trace = PinTrace(origins.cache.trace, origins.cache.pages)
+        self.holder = PinHolder(context, origins.cache, self._trace)
         self._maintainers: dict[Key, Maintainer] = {}
         self._turns = defaultdict[str, asyncio.Semaphore](partial(asyncio.Semaphore, self._advanced.job_concurrency))
         self._is_closed = False
@@ -95,11 +97,11 @@ class Pins(Job):
         """
         source, term, keys = await self._source_of(prefix), await self._cache.index.term(), below(prefix.key)
         sizes = self._advanced.job_page_rows, self._advanced.cache_page_bytes
-        surveyor = Surveyor(self._calls, source, prefix.key, term, self._calls.live_nodes(), *sizes)
+        surveyor = Surveyor(self._calls, self._trace, None, source, prefix, term, self._calls.live_nodes(), *sizes)
         survey = await surveyor.survey(KeyRange(max(start, keys.start), keys.stop))
         missing = {each.start.rstrip("\0"): "the listing from here on is not cached" for each in survey.index.unknown}
         for found in survey.objects:
-            if found.needs_lookup or not await self._has_bytes(survey, found):
+            if (found.needs_lookup and not found.is_partial) or not await self._has_bytes(survey, found):
                 missing[found.key] = "the object is not cached"
         return missing, survey.keys.stop if survey.keys.stop < keys.stop else None
 
@@ -149,7 +151,7 @@ class Pins(Job):
         if name not in self._maintainers:
             turns = self._turns[name.bucket]
             self._maintainers[name] = Maintainer(
-                self._context, self._cache, self._calls, name, pin, self._source_of, turns
+                self._context, self._cache, self._calls, self._trace, name, pin, self._source_of, turns
             )
             self._maintainers[name].start()
         self._maintainers[name].pin = pin

@@ -1,11 +1,9 @@
 """The part of pins that depends on the bucket's mode: which objects are current, and where their bytes come from."""
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Protocol
-
-from msgspec.structs import replace
 
 from impl.base.environment import Clock
 from impl.base.errors import OriginConflict, ReplacedMeanwhile
@@ -41,7 +39,7 @@ class CurrentObject(NamedTuple):
             evict the bytes.
         needs_lookup: Whether the cluster lacks some of the metadata that a HEAD shows.
         head: In an exclusive mode, the head of the register that has the body.
-        former_bodies: The names that the same bytes had before the object's attributes were changed.
+        is_partial: Whether the lookup is needed only for the checksum, without which an outage still serves the object.
     """
 
     key: str
@@ -49,7 +47,7 @@ class CurrentObject(NamedTuple):
     body: Body | None
     needs_lookup: bool = False
     head: Head | None = None
-    former_bodies: tuple[Body, ...] = ()
+    is_partial: bool = False
 
     @property
     def held_bytes(self) -> int:
@@ -106,7 +104,13 @@ class SharedSource:
 
     async def current(self, prefix: str, keys: KeyRange, index: Agreement) -> tuple[list[CurrentObject], str]:
         return [
-            CurrentObject(key, each.size_bytes, body_of(self._key(key), each), each.is_partial or not each.is_complete)
+            CurrentObject(
+                key,
+                each.size_bytes,
+                body_of(self._key(key), each),
+                needs_lookup=each.is_partial or not each.is_complete,
+                is_partial=each.is_partial and each.is_complete,
+            )
             for key, each in index.objects.items()
             if not self.origin.may_mistake(key)
         ], keys.stop
@@ -187,9 +191,8 @@ class ExclusiveSource:
                 raise replaced_meanwhile(body.path)
             if head.body is not None:
                 return head.body[span.start : span.stop]
-        for name in (body, *found.former_bodies):
-            if content := await self.pages.peek(name, span):
-                return content
+        if content := await self.pages.peek(body, span):
+            return content
         if not head.is_imported:
             return b"".join([piece async for piece in self.tiering.paged.read(body.path, head, span.start, span.stop)])
         try:
@@ -217,15 +220,7 @@ class ExclusiveSource:
             head = register
         if not head.origin or (has_history(head) and not head.is_imported):
             return CurrentObject(key, size_bytes, None)
-        body, *former = dict.fromkeys(body_of_head(self.tier, path, each) for each in _with_same_bytes(head))
-        return CurrentObject(key, size_bytes, body, head=head, former_bodies=tuple(former))
+        return CurrentObject(key, size_bytes, body_of_head(self.tier, path, head), head=head)
 
     def _path(self, key: str) -> str:
         return f"{self.tier.bucket}/{key}"
-
-
-def _with_same_bytes(head: Head) -> Iterator[Head]:
-    """Yield a head, and then the head under each earlier generation back to the put of its body."""
-    yield head
-    while len(recent := head.recent) > 1 and not recent[-1].is_put and recent[-2].etag == head.etag:
-        yield (head := replace(head, recent=recent[:-1], generation=recent[-2].generation))

@@ -8,10 +8,11 @@ from typing import NamedTuple
 from impl.base.errors import NotReady
 from impl.origin.disk.file import Extent, held_size_bytes
 from impl.origin.pages.blocks import stored_version
-from impl.origin.pages.calls import Holdings, Inspect, PinCalls
+from impl.origin.pages.calls import Holdings, Inspect, Key, PinCalls
 from impl.origin.pins.sources import CurrentObject, Source
+from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import PARTITIONS, Term, partition_of, ranked
-from impl.protocol.key_ranges import KeyRange, is_within
+from impl.protocol.key_ranges import KeyRange, is_within, only, union
 from impl.protocol.pins import Agreement, agreement
 
 Copies = dict[range, Sequence[str]]
@@ -87,12 +88,6 @@ class Survey:
                 needed[node] -= held_size_bytes(found.key, each.length)
         return +needed
 
-    def is_moving(self, placement: Placement) -> bool:
-        """Return whether any held block is not in its place, and so becomes surplus once it has been copied."""
-        held = sum(each.is_held for extents in self.extents.values() for _, each in extents)
-        current = (pair for found in self.objects for pair in self.extents_of(found))
-        return held > sum(each.is_held and node in placement.holders(each.key, each.start) for node, each in current)
-
     def surplus(self, placement: Placement) -> dict[str, list[Extent]]:
         """Return, by node, the held blocks that no current object needs (spec: Release)."""
         objects, surplus = {each.key: each for each in self.objects}, defaultdict[str, list[Extent]](list)
@@ -110,21 +105,24 @@ class Survey:
             yield from self.extents_of(found) if found.needs_lookup else ()
             return
         held = {(node, each.start) for node, each in self.extents_of(found) if each.is_held}
-        current, *former = (stored_version(body, self.page_bytes) for body in (found.body, *found.former_bodies))
-        for node, extent in self.extents[found.key]:
+        for node, extent in self.extents_of(found):
             holders = placement.holders(found.key, extent.start)
-            is_lacking = any((holder, extent.start) not in held for holder in holders)
-            if (extent.version == current and node in holders) or (is_lacking and extent.version in (current, *former)):
+            if node in holders or any((holder, extent.start) not in held for holder in holders):
                 yield node, extent
 
 
 @dataclass(frozen=True)
 class Surveyor:
-    """The maker of surveys of one prefix, which asks `nodes` about up to `limit` keys at a time."""
+    """The maker of surveys of one prefix, which asks `nodes` about up to `limit` keys at a time.
+
+    `maintainer` is as in `Inspect`.
+    """
 
     calls: PinCalls
+    trace: PinTrace
+    maintainer: str | None
     source: Source
-    prefix: str
+    prefix: Key
     term: Term
     nodes: tuple[str, ...]
     limit: int
@@ -132,7 +130,7 @@ class Surveyor:
 
     async def survey(self, keys: KeyRange) -> Survey:
         """Return a survey of the beginning of a range (spec: Inspect). Raises NotReady if a node does not respond."""
-        call = Inspect(self.source.origin.id, keys, self.term.number, self.limit)
+        call = Inspect(self.prefix, keys, self.term.number, self.limit, self.maintainer)
         reports, failures = await self.calls.ask_each(dict.fromkeys(self.nodes, call), Holdings)
         for node, reason in failures.items():
             raise NotReady(f"{node} does not answer: {reason}")
@@ -140,9 +138,13 @@ class Surveyor:
         entries = [each.entries for each in replicas.values()]
         keys = KeyRange(keys.start, min(each.stop for each in reports.values()))
         index = agreement(keys, entries, self.term.majority)
-        objects, stop = await self.source.current(self.prefix, keys, index)
+        objects, stop = await self.source.current(self.prefix.key, keys, index)
         if stop < keys.stop:
             index = agreement(keys := KeyRange(keys.start, stop), entries, self.term.majority)
+        if self.maintainer and not self.source.origin.is_shared:
+            bodies = {each.key: each.body for each in objects if not each.needs_lookup}
+            unknown = union((*index.unknown, *(only(each.key) for each in objects)))
+            self.trace.read_registers(self.maintainer, self.prefix.origin_id, keys, bodies, unknown)
         extents = defaultdict[str, list[tuple[str, Extent]]](list)
         for node in self.nodes:
             for extent in (each for each in reports[node].extents if each.key in keys):

@@ -204,7 +204,7 @@ class Attachments:
         """
         _, origin = await self.get(name)
         if copies is not None and copies > (nodes := len(self._node.members())):
-            raise InvalidArgument(f"copies is {copies}, but a node holds only one; use at most {nodes}")
+            raise InvalidArgument(f"copies is {copies}, but each copy needs a node of its own; use at most {nodes}")
         if origin.may_mistake(prefix[: prefix.rfind("/") + 1]):
             raise InvalidArgument(f"the origin could take {prefix!r} for another prefix; avoid empty and dot segments")
         pin = next((each for each in origin.all_pins if each.prefix == prefix), Pin(prefix))

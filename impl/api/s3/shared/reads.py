@@ -89,7 +89,11 @@ async def _from_cache(call: S3Call, shared: SharedBucket, found: Found) -> Respo
 
 async def _past_cache(call: S3Call, shared: SharedBucket, query: dict[str, str]) -> Response:
     request = OriginRequest(call.request.method, call.key, query, forwarding.headers_of(call))
-    response = await shared.bypass(request)
+    try:
+        response = await shared.bypass(request)
+    except NegativeResponse as refusal:
+        refusal.reply = refusal.reply._replace(headers=(*refusal.reply.headers, (STATUS, "bypass")))
+        raise
     headers = dict(forwarding.response_headers(call, response.headers, of_content=True)) | objects.overridden(call)
     pairs = (*headers.items(), ("Accept-Ranges", "bytes"), (STATUS, "bypass"))
     size_bytes = 0 if response.status == 304 else len(response.extent()[0])
