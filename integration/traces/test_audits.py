@@ -141,6 +141,7 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
     "logtiering/manifest": [scripted_log_tier, beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
     "logtiering/recovery": [recoveries],
     "membership/manifest": [handwritten, *incidents("disk-is-swapped-during-a-move")],
+    "pin/manifest": [beginning(simulated("cluster:cache", "shared-pins"), "cache.ndjson", 1500)],
     "recovery/checkpoint": incidents(
         "checkpoint-moves", "checkpoint-is-kept-whole", "replaced-site", "outdated-checkpoint-is-replaced"
     ),

@@ -104,7 +104,7 @@ class OriginProxy:
         self.on_response: Callable[[str, str, Mapping[str, str], Response], None] = lambda *_: None
         self.late = 0
         self.address = ("", 0)
-        self._origin = origin
+        self.origin = origin
         self._lifetime_s = request_lifetime_s
         self._draw = random.Random(f"{seed}/archive/{node}")
         self._server: asyncio.Server | None = None
@@ -249,7 +249,7 @@ class OriginProxy:
             return _failure(request, 403, "RequestTimeTooSkewed", "the request is too old")
         try:
             for attempt in FLAWS[self.way.flaw].attempts(request.forwarded()):
-                response = await _exchange(self._origin, attempt)
+                response = await _exchange(self.origin, attempt)
                 if not response.startswith(b"404", len(b"HTTP/1.1 ")):
                     break
         except (OSError, TimeoutError) as error:

@@ -4,6 +4,9 @@ This module follows the tables "Outages" in docs/operate/cache.md, and "When the
 The model does not track what is cached. So `operator:CheckOutage` first brings a key into the cache, and then sends
 requests with the parameter `Outage`, whose first attempt finds the origin unreachable. The ordinary rules check the
 final responses.
+
+`operator:CheckPin` checks the rule of docs/operate/pins.md instead. Once a pin is ready, the origin stays unreachable
+while all objects below the pin are read.
 """
 
 from collections.abc import Iterator
@@ -11,8 +14,9 @@ from functools import partial
 from itertools import count
 from typing import Any, Literal
 
-from tracegen.amberio.model.request import is_read
-from tracegen.amberio.model.rules.origins import SHORT_TTL_S
+from tracegen.amberio.model.request import is_read, read
+from tracegen.amberio.model.rules.origins import SHORT_TTL_S, SMALL_CACHES, is_offered
+from tracegen.amberio.model.rules.shared import read_object, with_origins
 from tracegen.amberio.model.state import Attachment, Bucket, State
 from tracegen.amberio.model.steps import ROOT, Content, Document, Step
 
@@ -56,12 +60,49 @@ def steps_of_outage(state: State, step: Step) -> Iterator[Step]:
         yield by_operator("admin:GetCacheStatus", probe=True)
 
 
+def steps_of_pin(state: State, step: Step) -> Iterator[Step]:
+    """Expand `operator:CheckPin` into steps. Besides `Bucket`, the step has these parameters:
+
+    - `prefix` and `copies`: the pin.
+    - `writes`: the size of each object that a client then puts below the pin, by the rest of its key.
+    - `cuts_power` and `stops`: what else happens in the outage; see the action `CutUplink`.
+    """
+    given, numbers = step.parameters, count(-100 * step.number, -1)
+    bucket, prefix = with_origins(state).buckets[given["Bucket"]], given.get("prefix", "")
+    api, by_operator = "shared" if bucket.origin else "s3", partial(Step, step.number, ROOT, bucket=bucket.name)
+    pin = {"prefix": prefix, "copies": given.get("copies")}
+    if bucket.origin:
+        yield by_operator("admin:ChangeOrigin", serves_stale=True)
+        yield by_operator("admin:InvalidateCache")  # The model does not say which outdated state an outage would show.
+        yield by_operator("admin:PinCache", **pin)
+    else:
+        yield by_operator("operator:ManageExclusive", command="PinCache", **pin)
+    written = {prefix + rest: size_bytes for rest, size_bytes in given.get("writes", {}).items()}
+    for key, size_bytes in written.items():
+        number = next(numbers)
+        yield Step(number, ROOT, f"{api}:PutObject", Bucket=bucket.name, Key=key, Body=Content(-number, size_bytes))
+    objects = {key: bucket.current(key) for key in bucket.objects if key.startswith(prefix) and is_offered(key)}
+    is_sealed = bucket.origin and any(each and "SSECustomerKeyMD5" in each.encryption for each in objects.values())
+    disturbance: dict[str, Any] = {name: given.get(name) for name in ("cuts_power", "stops")}
+    must_be_ready = not (is_sealed or state.features & SMALL_CACHES)
+    yield by_operator("operator:CutUplink", prefix=prefix, must_be_ready=must_be_ready, **disturbance)
+    for key in sorted({*objects, *written, f"{prefix}missing"}):
+        sent = (
+            read(f"{api}:GetObject", Bucket=bucket.name, Key=key) if key in written else read_object(api, bucket, key)
+        )
+        yield sent
+        yield read(f"{api}:HeadObject", **sent.parameters, ChecksumMode="ENABLED")
+    for delimiter in (None, "/"):
+        yield read(f"{api}:ListObjectsV2", Bucket=bucket.name, Prefix=prefix, Delimiter=delimiter, EncodingType="url")
+    yield by_operator("operator:RepairUplink")
+
+
 def _of_shared(origin: Attachment, given: Document, sent: Step) -> Availability:
     is_cacheable = sent.name in ("GetObject", "HeadObject", "ListObjectsV2") and "Extra" not in sent.parameters
     has_expired = origin.settings["ttl_s"] <= (SHORT_TTL_S if given.get("awaits_ttl") else 0)
-    if not is_cacheable or (has_expired and not origin.settings["serves_stale"]):
-        return "refused"
-    return "served" if _is_cached(given, sent) else "refused"
+    if is_cacheable and _is_cached(given, sent) and (origin.settings["serves_stale"] or not has_expired):
+        return "served"
+    return "either" if is_cacheable and origin.pins else "refused"  # A pin fetches and renews entries by itself.
 
 
 def _of_exclusive(bucket: Bucket, given: Document, sent: Step) -> Availability:

@@ -141,14 +141,14 @@ class Attachment(NamedTuple):
     Attributes:
         url: The origin's location, one of `LOCATIONS`.
         key: The name of the stored credentials, or None if nodes use the credentials in their environment.
-        pins: The key prefixes that are protected from eviction.
+        pins: The settings of each pinned prefix, as the admin API names them.
     """
 
     id: Chosen
     url: str
     settings: Document
     key: Chosen | None = None
-    pins: frozenset[str] = frozenset()
+    pins: Mapping[str, Document] = {}
 
 
 class Conflict(NamedTuple):

@@ -206,6 +206,7 @@ class SharedOriginShape:
         cache_bytes: The nodes' `cache.size_bytes`.
         flaw: The store's deviation from S3, as a name in `FLAWS`.
         sends_events: Whether the origin notifies the cluster of the other writer's changes.
+        pins: Whether the first bucket is pinned from the start. Otherwise, operators also remove their pins.
     """
 
     ttl_s: float
@@ -213,6 +214,7 @@ class SharedOriginShape:
     cache_bytes: int
     flaw: str = "none"
     sends_events: bool = False
+    pins: bool = False
 
 
 OF_SHARED: Final = (
@@ -236,6 +238,7 @@ def _shared_origin(reader: TableReader) -> SharedOriginShape:
         reader.integer("cache_bytes", 2**26, 2**16, BYTES_MAX),
         reader.choice("flaw", "none", tuple(FLAWS)),
         reader.flag("sends_events", False),
+        reader.flag("pins", False),
     )
     reader.finish()
     return shape

@@ -137,6 +137,7 @@ def _traits_of_scenario(scenario: AmberioScenario) -> Iterator[str]:
         "flaw": scenario.shared_origin and scenario.shared_origin.flaw,
         "origin": origin.is_there and origin.mode,
         "events": scenario.shared_origin and scenario.shared_origin.sends_events,
+        "pins": scenario.shared_origin and scenario.shared_origin.pins,
     }
     yield from (f"{name}={value}" for name, value in settings.items())
     yield from (f"table={fault.table}" for fault in scenario.faults if fault.nemesis == "corrupt_rows")

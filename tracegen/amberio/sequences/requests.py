@@ -3,7 +3,7 @@
 import zlib
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from itertools import count
 from typing import Any
 
@@ -46,6 +46,8 @@ class Requests:
         self.counts: Counter[str] = Counter()
         self.observed: list[Observation] = []
         self.is_origin_altering = False
+        self.outage = ExitStack()
+        """The outage of the origin that lasts from `operator:CutUplink` until `operator:RepairUplink`."""
 
     async def execute(self, step: Step, state: State, node: str = "", invocation: int = 0) -> Observation:
         """Send a step, retry it until the response is definite, and return that response, which may be an error.

@@ -30,6 +30,8 @@ from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.run_paths import last_lines
 
 BUCKET: Final = "origin"
+KEY: Final = ("harness", "harness-secret")
+"""The id and the secret of the access key with which nodes sign their requests to the origin."""
 SERVER: Final = "tracegen.amberio.cluster.origin.s3_server"
 READY_S: Final = 120.0
 POLL_S: Final = 0.02
@@ -152,7 +154,7 @@ class ProxiedOrigin:
                 "region": "us-east-1",
                 "endpoint": "http://{}:{}".format(*self._proxies[node].address),
                 "allow_http": True,
-                "credentials": {"access_key_id": "harness", "secret_access_key": "harness-secret"},
+                "credentials": {"access_key_id": KEY[0], "secret_access_key": KEY[1]},
             }
         }
 
@@ -162,9 +164,22 @@ class ProxiedOrigin:
         The variables name the node's proxy, and provide credentials.
         """
         proxy = {"http_proxy": "http://{}:{}".format(*self._proxies[node].address), "no_proxy": ""}
-        return proxy | {"AWS_ACCESS_KEY_ID": "harness", "AWS_SECRET_ACCESS_KEY": "harness-secret"}
+        return proxy | {"AWS_ACCESS_KEY_ID": KEY[0], "AWS_SECRET_ACCESS_KEY": KEY[1]}
+
+    def forward_to(self, address: Address) -> None:
+        """Send the nodes' further requests to another S3 store, which must know `KEY` and have the bucket `BUCKET`.
+
+        Faults and the log of responses go on working. All other methods still concern the mock server.
+        """
+        for proxy in self._proxies.values():
+            proxy.origin = address
 
     # -- what a run sees
+
+    @property
+    def address(self) -> Address:
+        """The address of the mock S3 server."""
+        return self._address
 
     def connection(self) -> HttpConnection:
         """Return a direct connection to the S3 server, which bypasses the proxies and their faults."""

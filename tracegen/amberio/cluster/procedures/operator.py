@@ -275,6 +275,16 @@ class Operator:
         await self.await_transfer(bucket)
         return dict((await self.call("admin:FlushOrigin", bucket=bucket))["failed"])
 
+    async def await_pin(self, bucket: str, prefix: str) -> Document | None:
+        """Wait until the pin that covers a prefix has nothing left to try. Return its status, or None without one."""
+
+        async def statuses() -> list[Document]:
+            pins = (await self.call("admin:GetCacheStatus", bucket=bucket)).get("pins", ())
+            return [pin for pin in pins if prefix.startswith(pin["prefix"])]
+
+        is_settled = Satisfying("a pin that is not fetching", lambda pins: not any(pin["is_fetching"] for pin in pins))
+        return next(iter(await eventually(f"the pin {bucket}/{prefix}", statuses, is_settled)), None)
+
     async def detach(self, bucket: str, objects: str = "fetch", *, waits: bool = True) -> None:
         """Detach a bucket from its origin and, if `waits` is true, wait until that is complete.
 

@@ -97,6 +97,8 @@ class SharedBucketClients(Workload):
             settings: dict[str, Any] = {"ttl_s": self._origin.ttl_s, "serves_stale": self._origin.serves_stale}
             settings |= self._events.settings(site) if self._events else {}
             await self._requests.trace.attach(self._operator, site, **location(KEY_PREFIX), **settings)
+        if self._origin.pins:
+            await self._pin()
 
     async def run(self, phase: LoadPhase) -> None:
         rng, clock, load = self._rng, self._recorder.clock, self._load
@@ -133,8 +135,12 @@ class SharedBucketClients(Workload):
         if self._events:
             await self._check_events(origin, self._events)
         outlasts_outage = self._origin.serves_stale or self._origin.ttl_s >= OUTAGE_TTL_S
-        if outlasts_outage and self._origin.cache_bytes >= ROOMY_BYTES:
+        if self._origin.pins and await self._is_pin_ready() and outlasts_outage:
+            await self._check_pinned_outage(origin)
+        elif outlasts_outage and self._origin.cache_bytes >= ROOMY_BYTES:
             await self._check_outage(origin)
+        for site in SITES:
+            await self._unpin(site)
         for site, key in itertools.product(SITES, self._keys):
             for kind in ("get", "put", "get"):
                 await self._insist(kind, site, key)
@@ -257,6 +263,51 @@ class SharedBucketClients(Workload):
         for node in nodes:
             origin.route(node).faults.outage = None
             origin.end_hanging_requests(node)
+
+    async def _pin(self) -> None:
+        """Pin the whole first bucket. A small cache may refuse that, and the response may be lost."""
+        client, interval_s = Client("operator", SITES[0], FINAL_DEADLINE_S), self._rng.choice((1, 300))
+        await self._requests.operate(client, "PinCache", "", interval_s=interval_s)
+
+    async def _unpin(self, site: str) -> None:
+        """Remove a bucket's pins, whose rounds the audit of leaks would take for requests that never end."""
+        for prefix in (await self._operator.call("admin:GetCacheStatus", bucket=site))["origin"].get("pins", ()):
+            await self._operator.call("admin:PinCache", bucket=site, prefix=prefix, is_pinned=False)
+
+    async def _is_pin_ready(self) -> bool:
+        """Return whether the first bucket's pin becomes ready, which it must if the cache has space for everything."""
+        if await self._operator.await_pin(SITES[0], "") is None:
+            await self._pin()
+        pin = await self._operator.await_pin(SITES[0], "")
+        if pin and not pin["is_ready"] and self._origin.cache_bytes >= ROOMY_BYTES:
+            self._requests.problems.append(f"the pin does not become ready: {pin['reasons']}")
+        return bool(pin and pin["is_ready"])
+
+    async def _check_pinned_outage(self, origin: ControlledOrigin) -> None:
+        """Check the promise of a ready pin (docs/operate/pins.md), after other data has tried to displace it.
+
+        All nodes may lose power in the outage, and one stays down if the cluster can spare it.
+        """
+        rng, site, shape = self._rng, SITES[0], self._scenario.cluster
+        for key in self._keys:
+            await self._insist("get", SITES[1], key)
+        await self._operator.call("admin:EvictCache", bucket=site)
+        outage: Outage = rng.choice(("refuses", "silent"))
+        for node in self._cluster.nodes:
+            origin.route(node).faults.outage = outage
+        if shape.engine != "memory":
+            await self._disturb(rng.choice(("kill", "power cut", "power cut")), self._cluster.nodes)
+        membership = await self._operator.membership()
+        nodes = [each["member"]["node"] for each in membership["members"]]
+        stopped = [nodes.pop(rng.randrange(len(nodes)))] if membership["factor"] >= 3 else []
+        await self._operator.stop(*stopped)
+        when, reads = f" below a ready pin, without {stopped}", itertools.product(("list", "head", "get"), self._keys)
+        await together(self._insist(kind, site, key, when=when, node=rng.choice(nodes)) for kind, key in reads)
+        await self._operator.launch(*stopped)
+        for node in self._cluster.nodes:
+            origin.route(node).faults.outage = None
+            origin.end_hanging_requests(node)
+        await until_connected(self._cluster)
 
     async def _disturb(self, how: str, nodes: Sequence[str]) -> None:
         if how == "pause":

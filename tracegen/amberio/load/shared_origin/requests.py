@@ -115,7 +115,8 @@ class Requests:
         `kind` is a name from one of the mixes. Return the last status, or 0 without an S3 response.
         """
         if kind in OPERATOR_MIX:
-            await self._operate(client, kind, draw_prefix(self._rng, key))
+            settings = {"is_pinned": self._origin.pins or self._rng.random() < 0.5} if kind == "PinCache" else {}
+            await self.operate(client, kind, draw_prefix(self._rng, key), **settings)
             return 0
         request = self._draw_write(kind, client.site, key) if kind in WRITE_MIX else self._draw_read(kind, key)
         response = await (self._upload if kind == "upload" else self._exchange)(client, request)
@@ -127,6 +128,22 @@ class Requests:
             request.listing = page.following
             response = await self._exchange(client, request) if page.following else response
         return response.status if response else 0
+
+    async def operate(self, client: Client, operation: str, prefix: str, **settings: object) -> bool:
+        """Send an operator's command once, and return whether it has succeeded.
+
+        The reference model checks the response. Here, the command must only break no promise.
+        """
+        parameters = {"bucket": client.site, "prefix": prefix, **settings}
+        sender = Sender(self._cluster, self._rng.choice(self._cluster.nodes), ROOT_KEY, timeout_s=client.deadline_s)
+        invoke_us, has_succeeded = self._recorder.clock.now_us(), False
+        with suppress(Unavailable):
+            has_succeeded = not (await admin.call(sender, operation, parameters)).error
+        if operation == "WarmCache":
+            self._record_renewal(client, prefix, invoke_us, is_over=has_succeeded)
+        elif operation == "PinCache":  # A pin goes on listing its prefix.
+            self._record_renewal(client, prefix, invoke_us, is_over=False)
+        return has_succeeded
 
     def record(self, function: str, key: str, **fields: Any) -> None:
         """Add an operation to the history. `fields` are those of `Operation`."""
@@ -200,17 +217,6 @@ class Requests:
             etags[number] = response.headers[b"etag"].decode()
         document = completion(etags.items()).encode()
         return await self._exchange(client, replace(put, method="POST", query=query, headers=headers, body=document))
-
-    async def _operate(self, client: Client, operation: str, prefix: str) -> None:
-        """Send an operator's command. The reference model checks its response; here it must only break no promise."""
-        parameters: dict[str, object] = {"bucket": client.site, "prefix": prefix}
-        parameters |= {"is_pinned": self._rng.random() < 0.5} if operation == "PinCache" else {}
-        sender = Sender(self._cluster, self._rng.choice(self._cluster.nodes), ROOT_KEY, timeout_s=client.deadline_s)
-        invoke_us, is_over = self._recorder.clock.now_us(), False
-        with suppress(Unavailable):
-            is_over = not (await admin.call(sender, operation, parameters)).error
-        if operation in ("WarmCache", "PinCache"):
-            self._record_renewal(client, prefix, invoke_us, is_over=is_over)
 
     async def _exchange(self, client: Client, request: _Request) -> Response | None:
         """Send a request once, record an operation for each key that it concerns, and return the response, if any."""

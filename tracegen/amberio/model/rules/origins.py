@@ -11,6 +11,9 @@ from tracegen.amberio.model.state import REGION, Attachment, Bucket, ExclusiveOr
 from tracegen.amberio.model.steps import Document, Step
 
 CONFLICT: Final = "409 AttachmentConflict"
+TOO_LARGE: Final = "409 PinTooLarge"
+SMALL_CACHES: Final = frozenset({"small_cache", "evicted_bodies", "full_disks"})
+"""The features with which a pin may find no space."""
 SHORT_TTL_S: Final = 3
 ORIGIN_KEY: Final = {"access_key_id": "cloud", "secret_access_key": "secret-of-cloud"}
 _DEFAULTS: Final = {
@@ -20,6 +23,7 @@ _DEFAULTS: Final = {
     "upload_bytes_per_s": 0,
     "download_bytes_per_s": 0,
 }
+_PIN_DEFAULTS: Final = {"copies": 2, "interval_s": 300}
 _OF_ONE_WRITER: Final = ("object-lock", "encryption", "lifecycle", "notification", "replication", "quota")
 
 
@@ -67,14 +71,29 @@ def status(request: Request) -> object:
     bucket, origin = _attached(request)
     ratio = Satisfying("a ratio", lambda found: 0 <= (found or 0) <= 1)
     figures = {"hit_ratio": ratio, "byte_hit_ratio": ratio, "pinned_bytes": ANY if origin.pins else 0}
-    return Including({**_shown(bucket.name, origin), **figures})
+    warning = None if origin.settings["serves_stale"] else Satisfying("a warning", bool)
+    pins = [
+        Including({**pin, "prefix": prefix, "copies": min(pin["copies"], len(request.state.nodes)), "warning": warning})
+        for prefix, pin in sorted(origin.pins.items())
+    ]
+    is_moving = "membership" in request.state.features  # The cluster then has more members than the model.
+    return Including({**_shown(bucket.name, origin), **figures, "pins": ANY if is_moving else pins})
 
 
 @rule("admin:PinCache")
 def pin(request: Request) -> object:
-    (bucket, origin), named = _attached(request), {request["prefix"] or ""}
-    bucket.origin = origin._replace(pins=origin.pins - named if request["is_pinned"] is False else origin.pins | named)
-    renew(request.state, bucket.name, origin, request["prefix"] or "")
+    """Predict pinning or unpinning a prefix. Pins do not nest: a wider one replaces those inside it."""
+    (bucket, origin), prefix = _attached(request), request["prefix"] or ""
+    pins = {each: pin for each, pin in origin.pins.items() if each != prefix}
+    if request["is_pinned"] is not False:
+        request.require((request["copies"] or 1) <= len(request.state.nodes), INVALID)
+        request.require(not prefix.startswith(tuple(pins)), CONFLICT)
+        renew(request.state, bucket.name, origin, prefix)
+        if request.state.features & SMALL_CACHES:
+            request.may_fail(TOO_LARGE)
+        pins = {each: pin for each, pin in pins.items() if not each.startswith(prefix)}
+        pins[prefix] = {**origin.pins.get(prefix, _PIN_DEFAULTS), **request.given(*_PIN_DEFAULTS)}
+    bucket.origin = origin._replace(pins=pins)
     return status(request)
 
 
@@ -82,7 +101,8 @@ def pin(request: Request) -> object:
 def warm(request: Request) -> Document:
     """Predict the totals of warming the cache with the origin's objects under a prefix.
 
-    Objects under SSE-C are skipped. The client adds up the responses of all calls that the warming takes.
+    Objects under SSE-C are skipped. The client adds up the responses of all calls that the warming takes. Unless the
+    cache may have lost some, the other objects must all have stayed in it.
     """
     bucket, origin = _attached(request)
     renew(request.state, bucket.name, origin, request["prefix"] or "")
@@ -90,7 +110,9 @@ def warm(request: Request) -> Document:
     found = {key: version for key in at.objects if key.startswith(prefix) and (version := at.current(key))}
     skipped = {key: ANY for key, version in found.items() if "SSECustomerKeyMD5" in version.encryption}
     sizes = [len(version.body) for key, version in found.items() if key not in skipped]
-    return {"objects": len(sizes), "size_bytes": sum(sizes), "skipped": skipped}
+    may_lose = request.state.features & {*SMALL_CACHES, "faults", "membership", "repairs", "disk_changes"}
+    missing = ANY if may_lose else Satisfying("only skipped keys", lambda found: set(found) <= skipped.keys())
+    return {"objects": len(sizes), "size_bytes": sum(sizes), "skipped": skipped, "missing": missing}
 
 
 @rule("admin:InvalidateCache", "admin:EvictCache")
@@ -124,6 +146,8 @@ def await_ttl(request: Request) -> None:
         if origin.settings["ttl_s"] <= SHORT_TTL_S:
             for path in (path for path in state.outdated if path[0] == name):
                 state.expired[path], state.outdated[path] = state.expired.get(path, ()) + state.outdated[path], ()
+        for prefix in origin.pins:  # A pin lists its prefix in the background.
+            renew(state, name, origin, prefix)
 
 
 @rule("operator:CheckOutage")
@@ -135,6 +159,21 @@ def check_outage(request: Request) -> None:
     request.check(not (bucket.origin and bucket.origin.settings["is_read_only"]), "it is read-only")
     version = (request.state.cloud[bucket.origin.url] if bucket.origin else bucket).current(key)
     request.check(not version or "SSECustomerKeyMD5" not in version.encryption, "it is never cached")
+
+
+@rule("operator:CheckPin")
+def check_pin(request: Request) -> None:
+    """Check that a prefix may be pinned, and that only an outage can fail its reads. See `steps_of_pin`."""
+    bucket = request.require(request.state.buckets.get(request["Bucket"]), "no such bucket")
+    request.require(bucket.origin or bucket.exclusive, "it has no origin of its own")
+    request.check({"policy", "quota", "lifecycle"}.isdisjoint(bucket.settings), "it has rules")
+    request.check((request["copies"] or 1) <= len(request.state.nodes), "the cluster has too few nodes")
+    request.check("origin_faults" not in request.state.features, "the origin may refuse an object")
+
+
+@rule("operator:CutUplink", "operator:RepairUplink")
+def switch_uplink(request: Request) -> None:
+    """Model the two ends of the outage in `steps_of_pin`, which must change nothing that its requests show."""
 
 
 @rule("operator:CycleOrigin")
@@ -189,7 +228,7 @@ def _edited(request: Request, origin: Attachment) -> Attachment:
 
 def _forget(state: State, bucket: str, prefix: str = "", *pins: str) -> None:
     for name, key in state.outdated:
-        if name == bucket and key.startswith(prefix) and not key.startswith(pins):
+        if name == bucket and key.startswith(prefix) and not f"{key}/".startswith(pins):  # The pin `a/` covers `a`.
             state.outdated[name, key] = state.expired[name, key] = ()
 
 
@@ -202,6 +241,7 @@ def _shown(name: str, origin: Attachment) -> Document:
         "location": {"bucket": bucket, "prefix": prefix, "region": OneOf((None, REGION))},
         "credentials": stored if origin.key else OneOf((None, "environment")),
         "pins": sorted(origin.pins),
+        "pin_settings": [{"prefix": key, "reserved_bytes": ANY, **pin} for key, pin in sorted(origin.pins.items())],
         "attached_ms": ANY,
         "has_md5_etags": ANY,
         "lists_in_order": OneOf((None, True)),

@@ -227,7 +227,8 @@ def _outdating(state: State, url: str, writer: str = "") -> Iterator[None]:
         state.expired.pop((writer, key), None)
 
 
-def _read_object(api: str, bucket: Bucket, key: str, version_id: str | Chosen | None = None) -> Step:
+def read_object(api: str, bucket: Bucket, key: str, version_id: str | Chosen | None = None) -> Step:
+    """Return a GetObject of a key or one of its versions, with the customer's key if the object needs one."""
     needed = customer_key(version) if (version := bucket.find(key, version_id)) else None
     return read(f"{api}:GetObject", Bucket=bucket.name, Key=key, VersionId=version_id, SSECustomerKey=needed)
 
@@ -239,15 +240,15 @@ def read_back(state: State) -> Iterator[Step]:
     """
     for bucket in state.cloud.values():
         for key, (version, *_) in bucket.objects.items():
-            yield _read_object("cloud", bucket, key)
+            yield read_object("cloud", bucket, key)
             if version.tags:
                 yield read("cloud:GetObjectTagging", Bucket=bucket.name, Key=key)
     for bucket in (each for each in with_origins(state).buckets.values() if each.origin):
         for key in sorted({*bucket.objects, *(key for name, key in state.outdated if name == bucket.name)}):
-            yield from with_range(_read_object("shared", bucket, key), bucket.current(key))
-            yield read("shared:HeadObject", **_read_object("shared", bucket, key).parameters, ChecksumMode="ENABLED")
+            yield from with_range(read_object("shared", bucket, key), bucket.current(key))
+            yield read("shared:HeadObject", **read_object("shared", bucket, key).parameters, ChecksumMode="ENABLED")
             for version in bucket.objects.get(key, ()) if bucket.versioning else ():
-                yield from with_range(_read_object("shared", bucket, key, version.id), version)
+                yield from with_range(read_object("shared", bucket, key, version.id), version)
         yield read("shared:ListObjectsV2", Bucket=bucket.name, EncodingType="url")
         if bucket.versioning:
             yield read("shared:ListObjectVersions", Bucket=bucket.name, EncodingType="url")

@@ -353,6 +353,7 @@ def lookups(seed: int) -> AmberioScenario:
 
 # -- shared buckets
 
+PINS_SHARE: Final = 0.4
 TTL_S: Final = (0.0, 0.1, 0.5, 60.0, 60.0)
 CACHE_BYTES: Final = (2**16, 2**18, 2**26, 2**26)
 """The choices for the cache's size. The smallest holds nothing, and the next holds a few objects."""
@@ -409,6 +410,7 @@ def shared_buckets(seed: int) -> AmberioScenario:
         )
         duration_s += 3.0
     shared = replace(shared, sends_events=shared.ttl_s == max(TTL_S) and rng.random() < EVENTS_SHARE)
+    shared = replace(shared, pins=rng.random() < PINS_SHARE)
     scenario = replace(scenario, duration_s=duration_s, origin=NO_ORIGIN, shared_origin=shared)
     return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
 

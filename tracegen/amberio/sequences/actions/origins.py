@@ -1,14 +1,15 @@
-"""Attaching, moving, flushing and detaching exclusive origins (docs/operate/origins.md)."""
+"""Attaching, moving, flushing, pinning and detaching exclusive origins (docs/operate/origins.md)."""
 
 import asyncio
 from collections.abc import Sequence
 from typing import Any
 
 from tracegen.amberio.cluster.procedures.operator import eventually
-from tracegen.amberio.cluster.scripting import expect
+from tracegen.amberio.cluster.scripting import BrokenPromise, expect
 from tracegen.amberio.model.patterns import OneOf
-from tracegen.amberio.model.rules.origins import ORIGIN_KEY
+from tracegen.amberio.model.rules.origins import ORIGIN_KEY, SMALL_CACHES, TOO_LARGE
 from tracegen.amberio.model.steps import Document
+from tracegen.amberio.sequences.actions import nodes
 from tracegen.amberio.sequences.actions.operator import ModelOperator
 from tracegen.amberio.sequences.actions.recovery import EVICTED_S
 
@@ -43,8 +44,8 @@ async def flush(operator: ModelOperator, bucket: str, finalizes: bool = False, t
     """
 
     async def listed() -> list[str]:
-        nodes = (await operator.call("admin:GetCacheStatus", bucket=bucket))["nodes"]
-        return sorted({path for each in nodes.values() for path in each["lag"]["quarantined"]})
+        reports = (await operator.call("admin:GetCacheStatus", bucket=bucket))["nodes"]
+        return sorted({path for each in reports.values() for path in each["lag"]["quarantined"]})
 
     origin = operator.state.buckets[bucket].exclusive
     conflict = origin.conflict if origin else None
@@ -60,9 +61,48 @@ async def flush(operator: ModelOperator, bucket: str, finalizes: bool = False, t
 
 
 async def manage(operator: ModelOperator, bucket: str, command: str, key: str = "", **options: Any) -> None:
-    """Call the admin operation `command`, such as EvictCache, on an exclusive bucket or on one of its keys."""
+    """Call the admin operation `command`, such as EvictCache, on an exclusive bucket or on one of its keys.
+
+    The model does not track the pins of such a bucket, so a pin may be refused for being inside another one.
+    """
     subject = {"path": f"{bucket}/{key}"} if key else {"bucket": bucket}
-    await operator.call(f"admin:{command}", **subject, **options)
+    try:
+        await operator.call(f"admin:{command}", **subject, **options)
+    except BrokenPromise as refusal:
+        is_too_large = TOO_LARGE in str(refusal) and operator.state.features & SMALL_CACHES
+        if not (is_too_large or "is inside the pin" in str(refusal)):
+            raise
+
+
+async def cut_uplink(
+    operator: ModelOperator, bucket: str, prefix: str, must_be_ready: bool, cuts_power: bool = False, stops: int = 0
+) -> None:
+    """Wait for a pin. If it is ready, evict all that may be evicted, and make the origin unreachable.
+
+    Args:
+        must_be_ready: Whether the cluster has no excuse for a pin that does not become ready.
+        cuts_power: Whether all nodes then lose power, if they have disks.
+        stops: The number of a node that is then stopped, if the pin promises to survive that, or 0.
+    """
+    pin, state = await operator.await_pin(bucket, prefix), operator.state
+    if pin is None or not pin["is_ready"]:
+        expect(f"whether the pin is ready in {pin}", False, must_be_ready)
+        return
+    await operator.call("admin:EvictCache", bucket=bucket)
+    operator.requests.outage.enter_context(operator.deployment.without_cloud())
+    operator.requests.counts["outages below a ready pin"] += 1
+    if cuts_power and "restarts" in state.features:
+        await nodes.cut_power(operator)
+    if stops and pin["copies"] >= 2 and state.factor >= 3:
+        await operator.stop(state.nodes[stops % len(state.nodes)])
+
+
+async def repair_uplink(operator: ModelOperator, bucket: str) -> None:
+    """Undo `cut_uplink`, and let every node notice that the origin responds again."""
+    operator.requests.outage.close()
+    if stopped := sorted({*operator.members} - {*operator.deployment.running()}):
+        await operator.start(*stopped)
+    await operator.call("admin:GetCacheStatus", bucket=bucket, probe=True)
 
 
 async def detach(operator: ModelOperator, bucket: str, objects: str = "fetch") -> None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.amberio.model.outages import steps_of_outage
+from tracegen.amberio.model.outages import steps_of_outage, steps_of_pin
 from tracegen.amberio.model.rules.exclusive import steps_of_conflict
 from tracegen.amberio.model.rules.operator import steps_of_filling, steps_of_late_attempt, steps_of_recreation
 from tracegen.amberio.model.rules.origins import SHORT_TTL_S
@@ -34,6 +34,8 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "FlushExclusive": origins.flush,
     "ManageExclusive": origins.manage,
     "DetachExclusive": origins.detach,
+    "CutUplink": origins.cut_uplink,
+    "RepairUplink": origins.repair_uplink,
     "PutDuringOutage": recovery.put_during_outage,
     "LoseSite": site.lose_site,
     "SetLoggedBuckets": recovery.set_logged_buckets,
@@ -85,12 +87,13 @@ LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "LoseSite
 This lets the next steps encounter transfers in progress, and objects that are not cached.
 """
 
-UNOBTRUSIVE: Final = ("AwaitCollection", "AwaitEviction", "FillBucket", "ManageExclusive")
+UNOBTRUSIVE: Final = ("AwaitCollection", "AwaitEviction", "FillBucket", "ManageExclusive", "CutUplink", "RepairUplink")
 """The actions that are taken like a client's request: during faults and other actions, and without a read-back."""
 
 SCRIPTS: Final = {
     "WriteAtOrigin": steps_of_conflict,
     "CheckOutage": steps_of_outage,
+    "CheckPin": steps_of_pin,
     "RecreateBucket": steps_of_recreation,
     "FillBucket": steps_of_filling,
     "CheckLateAttempt": steps_of_late_attempt,

@@ -71,14 +71,18 @@ def any_prefix(draw: Draw) -> dict[str, Any]:
     return any_attached(draw) | {"prefix": draw.sometimes("a", "a/", "b", share=0.6)}
 
 
-draws("admin:PinCache", feature="origins")(lambda draw: any_prefix(draw) | {"is_pinned": draw.sometimes(False)})
+@draws("admin:PinCache", feature="origins")
+def pin(draw: Draw) -> Document:
+    settings = {"copies": draw.sometimes(1, 3), "interval_s": draw.sometimes(1, 60)}
+    return any_prefix(draw) | {"is_pinned": draw.sometimes(False), **settings}
+
+
 draws("admin:ListOrigins", "operator:AwaitTtl", weight=0.7, feature="origins")(lambda draw: {})
 
 
 @draws("operator:CheckOutage", weight=3, feature="origin_outages")
 def check_outage(draw: Draw) -> Document:
-    attached = [each for each in with_origins(draw.state).buckets.values() if each.origin or each.exclusive]
-    bucket = draw.existing(attached, draw.bucket())
+    bucket = _attached_bucket(draw)
     return {
         "Bucket": bucket.name,
         "Key": draw.key(bucket, 0.7),
@@ -86,6 +90,18 @@ def check_outage(draw: Draw) -> Document:
         "size_bytes": draw.content().size_bytes,
         "awaits_ttl": draw.maybe(0.4),
         "requests": draw.rng.sample(_IN_OUTAGES, 4),
+    }
+
+
+@draws("operator:CheckPin", weight=2, feature="origin_outages")
+def check_pin(draw: Draw) -> Document:
+    return {
+        "Bucket": _attached_bucket(draw).name,
+        "prefix": draw.sometimes("a", "a/", "b"),
+        "copies": draw.sometimes(1, 3),
+        "writes": {rest: draw.content().size_bytes for rest in ("a", "b/c") if draw.maybe()},
+        "cuts_power": draw.maybe(),
+        "stops": draw.rng.randrange(4),
     }
 
 
@@ -103,6 +119,11 @@ def put_versioning(draw: Draw) -> Document:
     at = _origins_bucket(draw)
     status = "Suspended" if at.versioning == "Enabled" and draw.maybe() else "Enabled"
     return {"Bucket": at.name, "VersioningConfiguration": {"Status": status}}
+
+
+def _attached_bucket(draw: Draw) -> Bucket:
+    attached = [each for each in with_origins(draw.state).buckets.values() if each.origin or each.exclusive]
+    return draw.existing(attached, draw.bucket())
 
 
 def _origins_bucket(draw: Draw) -> Bucket:
