@@ -131,7 +131,7 @@ clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; on
 engines: .venv/.ready  ## engines that store their data in S3 (SlateDB, ZeroFS, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/lakehouse/test_engines.py
 
-outage-test: .venv/.ready  ## five real jobs on three containers, while the uplink is down and the nodes restart
+outage-test: .venv/.ready  ## five real jobs on pinned data, while the uplink and one of three containers are down
 	$(BIN)/pytest integration/outage
 
 upgrade-test: .venv/.ready  ## upgrade, roll back and finalize three containers under faults; FROM=a revision, directory or wheel
