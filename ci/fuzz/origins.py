@@ -143,7 +143,7 @@ def _step(table: IndexTable, letter: str, keys: list[str], objects: set[str], fo
         case _:
             raise InvalidArgument("there is no such step")
     for fact in facts:
-        table.install(fact, _NOTE, is_list=letter == "l")
+        table.install([fact], _NOTE, is_list=letter == "l")
         if fact.description == ABSENT:
             objects -= {key for key in objects if key in fact}
             for folder in [each for each in folders if each in fact or each in around]:

@@ -57,6 +57,7 @@ class _Builder(TreeBuilder):
     def __init__(self) -> None:
         super().__init__()
         self._names: set[str | None] = set()
+        self._local_tags: dict[str, str] = {}
 
     def start_ns(self, prefix: str | None, uri: str | None) -> None:
         if uri and len(uri) > NAMESPACE_CHARS_MAX:
@@ -64,12 +65,17 @@ class _Builder(TreeBuilder):
         self._count(prefix)
 
     def start(self, tag: str, attrs: dict[str, str], /) -> Element:
+        if tag not in self._local_tags:
+            self._count(tag)
+            self._local_tags[tag] = tag.rpartition("}")[2]
+        return TreeBuilder.start(self, self._local_tags[tag], attrs and self._checked(attrs))
+
+    def _checked(self, attrs: dict[str, str]) -> dict[str, str]:
         if len(attrs) > ATTRIBUTES_MAX:
             raise ValueError(f"an element has {len(attrs)} attributes; up to {ATTRIBUTES_MAX} are read")
-        self._count(tag, *attrs)
-        if attrs:  # Expat writes `namespace}name`, and ElementTree expects `{namespace}name`.
-            attrs = {"{" + name if "}" in name else name: value for name, value in attrs.items()}
-        return super().start(tag.rpartition("}")[2], attrs)
+        self._count(*attrs)
+        # Expat writes `namespace}name`, and ElementTree expects `{namespace}name`.
+        return {"{" + name if "}" in name else name: value for name, value in attrs.items()}
 
     def _count(self, *names: str | None) -> None:
         self._names.update(names)

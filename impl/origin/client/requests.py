@@ -140,7 +140,7 @@ def parse(document: bytes) -> Element:
         raise OriginUnavailable(f"the origin's response is no valid XML: {error}") from None
     if root.find(_TOO_DEEP) is not None:
         raise OriginUnavailable("the origin's response is nested more deeply than any of S3")
-    if any(len(text.strip()) > TEXT_CHARS_MAX for text in root.itertext()):
+    if max(map(len, map(str.strip, root.itertext())), default=0) > TEXT_CHARS_MAX:
         raise OriginUnavailable("the origin's response has a longer value than any of S3")
     return root
 

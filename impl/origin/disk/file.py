@@ -93,6 +93,8 @@ _OVERLAPPING: Final = f"""{_OF_BODY} and start < ?5 and start + length > ?4
 It relies on the fact that items never overlap each other.
 """
 _ENTRIES: Final = "items indexed by entries join contents using(id) where origin = ? and version = ? and start < 0"
+_UPSERT: Final = """insert into items values(null, ?, ?, ?, ?, max(?, 1), ?, ?, 0, ?, ?)
+    on conflict do update set length = excluded.length, size = excluded.size, position = excluded.position"""
 _BELOW: Final = "origin = ? and key >= ? and key < ?"
 
 
@@ -225,12 +227,18 @@ class CacheFile:
         self._measure()
         self.sync_removals()
 
-    def put_entry(self, name: Name, value: bytes) -> None:
-        """Store an entry. If it replaces the held entry of a pinned key, it is held too."""
-        queue = None
-        if self._queues and self._pin_of(name.origin, only(name.key.decode())):
-            queue = self._value(f"select queue from items where {_NAMED}", *name)
-        self._insert(name, len(value), value, queue=queue or _Queue.INDEX)
+    def put_entries(self, values: Mapping[Name, bytes]) -> None:
+        """Store some entries. One that replaces a held entry is held too."""
+        rows = [
+            (*name, len(value), _Queue.INDEX.value, position, _size_bytes(name, value), 0)
+            for position, (name, value) in enumerate(values.items(), self._position + 1)
+        ]
+        self._position += len(rows)
+        self._connection.executemany(_UPSERT, rows)
+        self._connection.executemany(
+            f"replace into contents select id, ?5, ?6 from items where {_NAMED}",
+            [(*name, _checksum(name, value), value) for name, value in values.items()],
+        )
         self._has_unsynced_hold = bool(self._queues)
 
     def delete_entry(self, name: Name, keys: KeyRange) -> None:
@@ -441,7 +449,7 @@ class CacheFile:
         before = f"select key, checksum, value from {_ENTRIES} and key < ? order by key desc limit 1"
         row = self._value(before, name.origin, ENTRY, name.key)
         if row and (both := merged(_decode_entry(self._checked(name, *row)), entry)):
-            self.put_entry(Name(name.origin, row[0]), msgspec.msgpack.encode(both))
+            self.put_entries({Name(name.origin, row[0]): msgspec.msgpack.encode(both)})
             self._delete(_NAMED, *name)
         elif not self._hold_entry(pin, name):
             self._changes.add(name.origin, entry)
@@ -475,13 +483,8 @@ class CacheFile:
             was_ghost = self._value("delete from ghosts where digest = ? returning 1", _checksum(name))
             queue = _Queue.MAIN if was_ghost else _Queue.SMALL
         self._position += 1
-        size_bytes = file_bytes + len(value) + 2 * len(name.key) + ROW_BYTES
-        item: int = self._value(
-            "insert into items values(null, ?, ?, ?, ?, max(?, 1), ?, ?, 0, ?, ?) "
-            "on conflict do update set length = excluded.length, size = excluded.size, "
-            "queue = excluded.queue, position = excluded.position returning id",
-            *(*name, length, queue, self._position, size_bytes, file_bytes),
-        )
+        row = (*name, length, queue, self._position, file_bytes + _size_bytes(name, value), file_bytes)
+        item: int = self._value(f"{_UPSERT} returning id", *row)
         self._execute("replace into contents values(?, ?, ?)", (item, _checksum(name, value), value))
         return item
 
@@ -572,6 +575,10 @@ class CacheFile:
     def _value(self, query: str, *bindings: int | str | bytes) -> Any:
         """Return the only row of a query, or its value if it has one column. Return None if there is no row."""
         return self._execute(query, bindings).get
+
+
+def _size_bytes(name: Name, value: bytes) -> int:
+    return len(value) + 2 * len(name.key) + ROW_BYTES
 
 
 def _checksum(name: Name, value: bytes = b"") -> int:

@@ -226,13 +226,12 @@ class IndexReplica:
         self._trace.emit_parts("Publish", origin_id, parts, request=call.request)
 
         def store(file: CacheFile) -> list[KeyRange]:
-            table, lacking = IndexTable(file, origin_id), list[KeyRange]()
+            table, lacking, is_list = IndexTable(file, origin_id), list[KeyRange](), seen.source == "list"
             with file.changing_entries():
-                for fact, installs in pieces:
-                    if note and installs:
-                        table.install(fact, note, is_list=seen.source == "list")
-                    else:
-                        lacking += map(only, table.reconcile(fact, is_list=seen.source == "list"))
+                if note:
+                    table.install([fact for fact, installs in pieces if installs], note, is_list=is_list)
+                for fact in (fact for fact, installs in pieces if not installs):
+                    lacking += map(only, table.reconcile(fact, is_list=is_list))
                 table.forget_folders(seen.facts)
                 for folder in seen.folders:
                     if table.add_folder(folder, None if first_overlap(below(folder), changed) else note):

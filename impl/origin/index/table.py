@@ -34,6 +34,7 @@ SCANNED_MAX: Final = 100_000
 """The number of entries at which a scan gives up. Only keys that were deleted one by one make a scan this long."""
 SPARE_NAMES: Final = 32
 """The number of names that a scan reports beyond its page, in case the majority knows some to be deleted."""
+_encode: Final = msgspec.msgpack.encode
 _decode: Final = msgspec.msgpack.Decoder(Entry).decode
 
 
@@ -67,15 +68,19 @@ class IndexTable:
         """Return whether some of these keys are known, and none of them is known to have an object."""
         return any(self.overlapping(keys)) and all(entry.description.etag is None for entry in self.overlapping(keys))
 
-    def install(self, fact: Fact, note: Note, *, is_list: bool) -> None:
-        """Replace all that is known about a range with a newer fact."""
-        new = installed(fact, note, None, is_list=is_list)
-        for old in self._isolated(fact):
-            if old.start == fact.start:
-                new = installed(fact, note, old, is_list=is_list)
-            if old.start != fact.start or not new.description.implies(old.description):
+    def install(self, facts: Sequence[Fact], note: Note, *, is_list: bool) -> None:
+        """Replace all that is known about some disjoint ranges with newer facts.
+
+        Adjacent facts, such as those of a page, share their queries.
+        """
+        new = {fact.start: installed(fact, note, None, is_list=is_list) for fact in facts}
+        by_start = {fact.start: fact for fact in facts}
+        for old in (old for keys in union(facts) for old in self._isolated(keys)):
+            if fact := by_start.get(old.start):
+                new[old.start] = installed(fact, note, old, is_list=is_list)
+            if not fact or old.stop > fact.stop or not new[old.start].description.implies(old.description):
                 self._delete(old)
-        self._put(new)
+        self._put(*new.values())
 
     def reconcile(self, fact: Fact, *, is_list: bool) -> list[str]:
         """Remove whatever contradicts a fact of unknown order. Return the keys that now lack the fact's state."""
@@ -109,7 +114,7 @@ class IndexTable:
         if is_contradicted := self.has_only_absences(keys):
             self.discard(keys)
         if note:
-            self._put(Entry(folder, next_key(folder), ABSENT, note), FOLDER)
+            self._put(Entry(folder, next_key(folder), ABSENT, note), kind=FOLDER)
         return is_contradicted
 
     def suspect(self, keys: Sequence[str]) -> None:
@@ -129,8 +134,7 @@ class IndexTable:
         """Split the entries that cross the borders of a range."""
         for border in (keys.start, keys.stop):
             if (entry := self.get(border)) and entry.start != border:
-                self._put(entry.within(entry.start, border))
-                self._put(entry.within(border, entry.stop))
+                self._put(entry.within(entry.start, border), entry.within(border, entry.stop))
 
     def _folders_around(self, keys: Iterable[str]) -> Iterator[Entry]:
         """Yield the entry of each folder that contains any of these keys, once. The caller may change the entries.
@@ -152,7 +156,7 @@ class IndexTable:
     def _mark(self, entry: Entry, kind: str) -> None:
         if entry.suspicion is not Suspicion.OBJECT:
             self._delete(entry, kind)  # A power cut must not bring back the unmarked entry.
-            self._put(replace(entry, suspicion=Suspicion.OBJECT), kind)
+            self._put(replace(entry, suspicion=Suspicion.OBJECT), kind=kind)
 
     def _isolated(self, keys: KeyRange) -> Iterable[Entry]:
         """Return the entries of a range, after splitting off their parts outside it. The caller may change them."""
@@ -164,8 +168,8 @@ class IndexTable:
     def _starting_in(self, keys: KeyRange, kind: str = ENTRY) -> Iterator[Entry]:
         return map(_decode, self._file.entries(self._name(keys.start, kind), keys.stop.encode()))
 
-    def _put(self, entry: Entry, kind: str = ENTRY) -> None:
-        self._file.put_entry(self._name(entry.start, kind), msgspec.msgpack.encode(entry))
+    def _put(self, *entries: Entry, kind: str = ENTRY) -> None:
+        self._file.put_entries({self._name(entry.start, kind): _encode(entry) for entry in entries})
 
     def _delete(self, entry: Entry, kind: str = ENTRY) -> None:
         self._file.delete_entry(self._name(entry.start, kind), entry)

@@ -311,7 +311,7 @@ def test_a_suspicion_is_refused_if_a_failed_disk_keeps_the_unmarked_entry(replic
     async def run() -> None:
         await replica.learn({"k": Description("etag")})
         with (
-            patch.object(CacheFile, "put_entry", side_effect=apsw.IOError),
+            patch.object(CacheFile, "put_entries", side_effect=apsw.IOError),
             patch.object(RealDisk, "remove", side_effect=OSError),
             pytest.raises(NotReady),
         ):
