@@ -59,22 +59,27 @@ class ChangeLog:
         self._lock = threading.Lock()
         self._log = deque[tuple[str, KeyRange]](maxlen=ranges_max)
         self._position = 0
-        self.on_change: Callable[[str | None, KeyRange], None] = lambda origin, keys: None
-        """A function that is called after each change has been recorded. An origin of None stands for all."""
+        self._followers: list[Callable[[str | None, KeyRange], None]] = []
+
+    def follow(self, follower: Callable[[str | None, KeyRange], None]) -> None:
+        """Have a function called after each change has been recorded, with its origin, or None for all, and keys."""
+        self._followers.append(follower)
 
     def add(self, origin: str, keys: KeyRange) -> None:
         """Record a change of some keys of an origin."""
         with self._lock:
             self._log.append((origin, KeyRange(keys.start, keys.stop)))
             self._position += 1
-        self.on_change(origin, keys)
+        for follower in self._followers:
+            follower(origin, keys)
 
     def add_everything(self) -> None:
         """Record that any key may have changed."""
         with self._lock:
             self._log.clear()
             self._position += 1
-        self.on_change(None, below(""))
+        for follower in self._followers:
+            follower(None, below(""))
 
     def since(self, position: int, origin: str) -> tuple[int, list[KeyRange] | None]:
         """Return the log's position, and an origin's changed keys since an earlier one, or None if unknown."""

@@ -37,7 +37,7 @@ class PinHolder:
         """The origin of each bucket whose pins this process has applied."""
         self._polls = count()
         self._latest_polls: dict[calls.Key, str] = {}
-        cache.store.changes.on_change = trace.change
+        cache.store.changes.follow(trace.change)
         context.store.registers.follow(self._log_register)
 
     async def apply(self, bucket: str) -> Origin | None:
