@@ -45,7 +45,7 @@ ELSEWHERE = {
     "make test": ".ci/run",
     "make image": "integration/deploy/test_image.py",
     "amberio cache": "integration/cache/test_cache_command.py",
-    "amberio recover": "integration/recovery/test_recover_command.py",
+    "python -m impl.server quickstart": "integration/admin/test_quickstart.py",
     "amberio quickstart": "integration/admin/test_quickstart.py",
     "amberio start": "integration/support/cluster.py",
     "amberio join": "integration/cluster/test_joining.py",
