@@ -78,14 +78,14 @@ class Fetch(_OfPages, frozen=True, kw_only=True):
     """A node caches pages of one version of an object.
 
     `exchange` identifies the requests that fetched the pages for `origin_key`. It is empty if another request already
-    had the bytes, and for the record of a version. If `is_labelled` is true, the origin's object was recognised by
-    `label`, which ends with a generation.
+    had the bytes, and for the record of a version. If `is_labelled` is true, the origin's object was recognised by its
+    label, which ends with a generation. That is `label` if the event has this field, and otherwise `version`.
     """
 
     exchange: str
     origin_key: str
     is_labelled: bool
-    label: str = ""
+    label: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class Send(_OfPages, frozen=True, kw_only=True):

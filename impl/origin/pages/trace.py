@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import groupby
 from typing import Final
 
+import msgspec
 import xxhash
 
 from impl.base.model import is_version
@@ -42,7 +43,7 @@ class PageTrace:
                 exchange="" if is_version(body.path) else exchange,
                 origin_key=body.key,
                 is_labelled=body.is_labelled,
-                label=body.etag if body.is_labelled else "",
+                label=body.etag if body.digest else msgspec.UNSET,
             )
             self._tracer.emit(fetch)
         self._tracer.flush()
