@@ -299,7 +299,8 @@ class SharedBucketClients(Workload):
             await self._disturb(rng.choice(("kill", "power cut", "power cut")), self._cluster.nodes)
         membership = await self._operator.membership()
         nodes = [each["member"]["node"] for each in membership["members"]]
-        stopped = [nodes.pop(rng.randrange(len(nodes)))] if membership["factor"] >= 3 else []
+        can_spare_a_node = membership["factor"] > membership["write_quorum"]
+        stopped = [nodes.pop(rng.randrange(len(nodes)))] if can_spare_a_node else []
         await self._operator.stop(*stopped)
         when, reads = f" below a ready pin, without {stopped}", itertools.product(("list", "head", "get"), self._keys)
         await together(self._insist(kind, site, key, when=when, node=rng.choice(nodes)) for kind, key in reads)

@@ -12,7 +12,7 @@ from tracegen.amberio.model.steps import Document, Step
 
 CONFLICT: Final = "409 AttachmentConflict"
 TOO_LARGE: Final = "409 PinTooLarge"
-SMALL_CACHES: Final = frozenset({"small_cache", "evicted_bodies", "full_disks"})
+SMALL_CACHES: Final = frozenset({"small_cache", "eviction", "evicted_bodies", "full_disks"})
 """The features with which a pin may find no space."""
 SHORT_TTL_S: Final = 3
 ORIGIN_KEY: Final = {"access_key_id": "cloud", "secret_access_key": "secret-of-cloud"}
