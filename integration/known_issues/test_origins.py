@@ -167,7 +167,7 @@ def test_an_origin_that_takes_writes_below_only_one_prefix_is_healthy() -> None:
 def test_a_ready_pin_has_an_object_below_another_object_at_minio(nodes: Nodes, tmp_path: Path) -> None:
     with running_store("minio", tmp_path) as store:
         bucket = attach(nodes, filled(store, ["p/a"]))
-        bucket.put("p/a/b", b"hidden")
+        bucket.clients[0].put("p/a/b", b"hidden")
         bucket.admin("POST cache/pin", prefix="p/")
         wait_until(lambda: not bucket.admin("GET cache")["pins"][0]["is_fetching"])
         (pin,) = bucket.admin("GET cache")["pins"]
