@@ -236,9 +236,11 @@ async def test_a_pin_is_not_ready_if_the_object_with_the_name_of_its_folder_does
 async def test_a_pin_whose_list_the_origin_refuses_has_nothing_left_to_try(edge: Edge) -> None:
     await edge.pin()
     await edge.settled()
-    edge.site.origin.route("n1").faults.refuse = 1.0
+    edge.site.origin.refused_keys = {""}  # A list names no key.
     await edge.admin("InvalidateCache")
-    expect("the reason", "AccessDenied" in (await edge.settled(is_ready=False))["reasons"][0], True)
+    status = await edge.settled(is_ready=False)
+    is_unlisted = status["reasons"][0].startswith("some keys are unknown: the origin answers 403")
+    expect(f"the status {status}", (status["is_fetching"], is_unlisted), (False, True))
 
 
 @on(ONE)
