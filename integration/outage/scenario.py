@@ -178,7 +178,7 @@ class OutageWorkload(Workload):
             self._store.put_object(Bucket=BUCKET, Key=key, Body=body, ContentType="application/octet-stream")
 
     async def _read_other_bucket(self) -> None:
-        """Read more from a bucket without a pin than all caches together can hold."""
+        """Read as many bytes from a bucket without a pin as all caches together can hold."""
         for number, node in zip(range(FILLERS), itertools.cycle(self._cluster.nodes)):
             expect(f"the status of filler {number}", (await self._get(node, f"/{SCANNED}/{number}")).status, 200)
 

@@ -46,7 +46,7 @@ class Writer:
             self.writes += 1
 
     def certain(self, etags: Mapping[str, str]) -> dict[str, str]:
-        """Return those of some ETags, by key, that belong to this writer and do not depend on its failed write."""
+        """Reduce a mapping from keys to ETags to this writer's keys, without the key of its failed write."""
         return {key: etag for key, etag in etags.items() if key.startswith(self.folder) and key != self.unacknowledged}
 
     def _write(self, kind: str, key: str, source: str) -> str:

@@ -62,7 +62,7 @@ class ChangeLog:
         self._followers: list[Callable[[str | None, KeyRange], None]] = []
 
     def follow(self, follower: Callable[[str | None, KeyRange], None]) -> None:
-        """Have a function called after each change has been recorded, with its origin, or None for all, and keys."""
+        """Call `follower(origin, keys)` after each further change. An origin of None means that all may differ."""
         self._followers.append(follower)
 
     def add(self, origin: str, keys: KeyRange) -> None:

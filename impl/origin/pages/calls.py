@@ -55,7 +55,7 @@ class Body(Key, frozen=True):
 
     @property
     def version(self) -> str:
-        """The text that tells these bytes from all others that the key has had."""
+        """The identifier under which this body's pages are cached. Other bodies of the key have other ones."""
         return self.digest or self.etag
 
 
@@ -456,7 +456,7 @@ class ListShipments(_Call, frozen=True):
 
 
 class PollPin(_Call, frozen=True):
-    """A call for a node's `PinReport` on the pin of a prefix.
+    """A call that asks a node which keys of a pin have changed, and about its space. The response is `PinReport`.
 
     `maintainer` is the caller's id in traces. The other fields are those of the node's last report.
     """
@@ -468,9 +468,10 @@ class PollPin(_Call, frozen=True):
 
 
 class Inspect(_Call, frozen=True):
-    """A call for a node's `Holdings` in a range, for up to `limit` keys. Only the entries of `term` count.
+    """A call that asks a node which entries and cached bytes it has in a range of keys. The response is `Holdings`.
 
-    The range is below `prefix`. `maintainer` is the caller's id in traces, or None if the call is not for a pin.
+    The response covers at most `limit` keys, and omits the entries from other terms of the index than `term`. The range
+    is below `prefix`. `maintainer` is the caller's id in traces, or None if the call is not for a pin.
     """
 
     prefix: Key

@@ -112,7 +112,7 @@ class Repair:
         return list(lacks.values()), wanted_bytes
 
     async def supply(self, survey: Survey, lacks: list[Lack], concurrency: int) -> None:
-        """Try to supply these lacks. A failure becomes the reason of its lack."""
+        """Try to fetch or copy what these keys lack. If that fails for a key, its `Lack` records the error."""
         waiting = iter(sorted(lacks, key=lambda lack: not lack.is_local))
 
         async def work() -> None:

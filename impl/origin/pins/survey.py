@@ -113,9 +113,9 @@ class Survey:
 
 @dataclass(frozen=True)
 class Surveyor:
-    """The maker of surveys of one prefix, which asks `nodes` about up to `limit` keys at a time.
+    """The component that asks some nodes what they have below one prefix, and combines their responses in a `Survey`.
 
-    `maintainer` is as in `Inspect`.
+    One survey covers at most `limit` keys. `maintainer` is as in `Inspect`.
     """
 
     calls: PinCalls

@@ -29,23 +29,23 @@ class PinTrace:
         self._pages = pages
 
     def change(self, origin_id: str | None, keys: KeyRange) -> None:
-        """Write that the node's log has got a change of some keys, or of all origins' keys if the id is None."""
+        """Write the event Change: the node may have lost something of these keys. An id of None means all origins."""
         if origin_id is None:
             self._trace.emit_everywhere("Change")
         else:
             self._trace.emit("Change", origin_id, [keys])
 
     def begin(self, maintainer: str, pin: Key, members: Sequence[str], term: Term, copies: int, origin: Origin) -> None:
-        """Write the settings of a round, before it polls any node."""
+        """Write the event BeginRound with a round's settings. Call this before the round polls any node."""
         settings = {"members": members, "replicas": term.replicas, "copies": min(copies, len(members))}
         self._emit("BeginRound", maintainer, pin, **settings, is_exclusive=not origin.is_shared)
 
     def poll(self, maintainer: str, pin: Key) -> None:
-        """Write that the node is about to read its log for a maintainer."""
+        """Write the event Poll. Call this just before the node tells a maintainer which keys have changed."""
         self._emit("Poll", maintainer, pin)
 
     def inspect(self, maintainer: str, origin: Origin, keys: KeyRange, found: Holdings) -> None:
-        """Write what the node has of the inspected keys. Call this on the cache's thread, before any later change."""
+        """Write the event Inspect with the node's entries and held blocks. Call this on the cache's thread."""
         if self.is_on:
             parts = self._holdings(origin, KeyRange(keys.start, found.stop), found)
             self._trace.emit_parts("Inspect", origin.id, parts, maintainer=maintainer)
@@ -58,7 +58,7 @@ class PinTrace:
         bodies: Mapping[str, Body | None],
         unknown: list[KeyRange],
     ) -> None:
-        """Write the current state of some keys of an exclusive origin.
+        """Write the event ReadRegister with the current body of each key in a range of an exclusive origin.
 
         Args:
             bodies: For each known object, the body that the pin must hold, or None if it need hold nothing.
@@ -71,13 +71,13 @@ class PinTrace:
             self._trace.emit_parts("ReadRegister", origin_id, parts, maintainer=maintainer)
 
     def release(self, origin_id: str, extents: Sequence[Extent]) -> None:
-        """Write that the node obeys a call to release some blocks."""
+        """Write the event Release, just before the node allows the eviction of some held blocks."""
         if self.is_on:
             parts: list[Part] = [(only(key), {"blocks": own}) for key, own in self._blocks(extents).items()]
             self._trace.emit_parts("Release", origin_id, parts)
 
     def report(self, maintainer: str, pin: Key) -> None:
-        """Write that a round has found a pin ready."""
+        """Write the event Report, which says that a round has found the pin ready."""
         self._trace.emit("Report", pin.origin_id, [below(pin.key)], maintainer=maintainer)
 
     def _emit(self, event: str, maintainer: str, pin: Key, **fields: object) -> None:

@@ -276,7 +276,10 @@ class Operator:
         return dict((await self.call("admin:FlushOrigin", bucket=bucket))["failed"])
 
     async def await_pin(self, bucket: str, prefix: str) -> Document | None:
-        """Wait until the pin that covers a prefix has nothing left to try. Return its status, or None without one."""
+        """Wait until the pin that covers a prefix is ready, or the cluster has given up making it ready.
+
+        Returns the pin's status from the admin API, or None if no pin covers the prefix.
+        """
 
         async def statuses() -> list[Document]:
             pins = (await self.call("admin:GetCacheStatus", bucket=bucket)).get("pins", ())

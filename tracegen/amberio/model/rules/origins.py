@@ -173,7 +173,7 @@ def check_pin(request: Request) -> None:
 
 @rule("operator:CutUplink", "operator:RepairUplink")
 def switch_uplink(request: Request) -> None:
-    """Model the two ends of the outage in `steps_of_pin`, which must change nothing that its requests show."""
+    """Model cutting or repairing the uplink in `steps_of_pin`. Neither changes the state that clients see."""
 
 
 @rule("operator:CycleOrigin")

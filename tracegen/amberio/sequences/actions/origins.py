@@ -98,7 +98,7 @@ async def cut_uplink(
 
 
 async def repair_uplink(operator: ModelOperator, bucket: str) -> None:
-    """Undo `cut_uplink`, and let every node notice that the origin responds again."""
+    """Make the origin reachable again, start any stopped node, and have every node probe the origin."""
     operator.requests.outage.close()
     if stopped := sorted({*operator.members} - {*operator.deployment.running()}):
         await operator.start(*stopped)
