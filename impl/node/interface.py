@@ -274,7 +274,9 @@ class ObjectNode(Node, Protocol):
     """
 
     def quorum_time(self) -> QuorumTime: ...
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing: ...
+    async def list_objects(
+        self, prefix: str, limit: int, after: str | None, is_grouped: bool = False
+    ) -> ObjectListing: ...
     async def check_free_space(self, path: str) -> None:
         """Raise an AmberioError if the store cannot take a new body for this path now."""
 

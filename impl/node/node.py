@@ -309,13 +309,16 @@ class Node:
         _check_limit(limit)
         return await self._store.list(ListQuery(prefix, limit, after, include_deleted, with_older, is_abridged))
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool = False) -> ObjectListing:
         """Return a page of up to `limit` objects that are not deleted, with only the fields that S3 lists show.
 
         The paths start with `prefix`, and sort after `after` unless that is None. The errors are as for `list`.
+
+        Set `is_grouped` if the list has the delimiter `/`. The store may then skip the rest of the folder that contains
+        `after`, and replace all objects of a folder with one item, of which only the path is meaningful.
         """
         _check_limit(limit)
-        return await self._store.list_objects(prefix, limit, after)
+        return await self._store.list_objects(prefix, limit, after, is_grouped)
 
     async def _change(self, path: str, change: Write) -> Written:
         """Apply a change. If it needs versions that have left the head, load those and try again."""

@@ -61,7 +61,7 @@ class RegisterStore:
         self.trace_list(prefix, after, page)
         return page
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool) -> ObjectListing:
         with self._load:
             page = await self.requests.lister.objects(prefix, limit, after)
         self.trace_list(prefix, after, page)

@@ -55,8 +55,8 @@ class ObjectStore(Protocol):
     async def list(self, query: ListQuery) -> Listing:
         """Return a page of paths with their heads, in the order of the paths' UTF-8 bytes."""
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        """Return a page of up to `limit` objects that are not deleted, with only the fields that S3 lists show."""
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool) -> ObjectListing:
+        """Return a page of up to `limit` objects that are not deleted, as `Node.list_objects` describes."""
 
     async def admit_write(self, path: str) -> None:
         """Raise an AmberioError if the store cannot take a new body for this path now."""

@@ -175,11 +175,14 @@ class Observation(msgspec.Struct, frozen=True, array_like=True):
         source: The kind of response. A "list" renews the known headers of the objects that it shows. An "object" is the
             response about one key, which the checker compares with the origin's log.
         folders: The folders that contain at least one object.
+        is_exclusive: Whether the origin is in an exclusive mode. Its entries apply only to keys without a register, so
+            a folder contradicts no absence: the cluster may have shipped the folder's objects itself.
     """
 
     facts: list[Fact]
     source: Literal["object", "list", "other"] = "other"
     folders: list[str] = []
+    is_exclusive: bool = False
 
     @classmethod
     def of_keys(cls, keys: Mapping[str, Description | None]) -> "Observation":

@@ -271,7 +271,7 @@ class NodeDouble:
         finally:
             self.bodies_closed += 1
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool = False) -> ObjectListing:
         page = await self.list(prefix, limit, after, False)
         return ObjectListing([summary_of(path, head) for path, head in page.items], page.next_after)
 

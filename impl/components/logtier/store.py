@@ -60,7 +60,7 @@ class LogStore:
                     size_bytes += listed_bytes(items[-1][1])
         return Listing(items, None)
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool) -> ObjectListing:
         return summarised(await self.list(ListQuery(prefix, limit, after)))
 
     async def admit_write(self, path: str) -> None:
@@ -157,9 +157,9 @@ class RoutingStore:
         items = sorted((item for item in items if end is None or item[0] <= end), key=lambda item: item[0])
         return Listing(items[:limit], items[limit - 1][0] if len(items) > limit else end)
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool) -> ObjectListing:
         if names_a_bucket(prefix) and not self._is_logged(prefix):
-            return await self._registers.list_objects(prefix, limit, after)
+            return await self._registers.list_objects(prefix, limit, after, is_grouped)
         return summarised(await self.list(ListQuery(prefix, limit, after)))
 
     async def admit_write(self, path: str) -> None:

@@ -68,8 +68,9 @@ class DirectoryBucket:
         await self._run(partial(self._tree.delete, key, if_match), key)
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
     ) -> OriginPage:
+        assert not is_grouped, "only a store that lists like S3 is asked for common prefixes"
         return await self.sample_objects(prefix, after, limit)  # A directory omits nothing.
 
     async def list_folders(self, prefix: str) -> Sequence[str]:

@@ -79,6 +79,8 @@ class OriginPage(msgspec.Struct, frozen=True):
     next_token: str | None
     age_s: float | None = None
     proves_absence: bool = True
+    folders: tuple[str, ...] = ()
+    """The common prefixes of a list with a delimiter. They count towards its limit, and can be its token."""
 
 
 class OriginObject(msgspec.Struct, frozen=True):
@@ -272,6 +274,7 @@ class OriginBucket(Protocol):
         *,
         max_age_s: float = 0,
         may_jump: bool = False,
+        is_grouped: bool = False,
     ) -> OriginPage:
         """Return a page of up to `limit` objects whose keys begin with `prefix`.
 
@@ -281,6 +284,8 @@ class OriginBucket(Protocol):
         A page far from all earlier ones costs a listing of the keys before it. `may_jump` avoids that where possible
         (`Cursors.page`), and must be false if a decision rests on the absence of a key. The page may come from a
         listing that began up to `max_age_s` ago, as that method explains.
+
+        If `is_grouped` is true, the request has the delimiter `/`. The origin must then be one that `lists_like_s3`.
         """
         ...
 
@@ -441,7 +446,7 @@ class BucketBackend(Protocol):
         ...
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
     ) -> OriginPage:
         """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
         ...

@@ -178,10 +178,11 @@ class RemoteBucket:
         *,
         max_age_s: float = 0,
         may_jump: bool = False,
+        is_grouped: bool = False,
     ) -> OriginPage:
         check_page(token, limit)
         return await self._requests.ask(
-            "list_objects", partial(self._bucket.list_objects, prefix, token, limit, max_age_s, may_jump)
+            "list_objects", partial(self._bucket.list_objects, prefix, token, limit, max_age_s, may_jump, is_grouped)
         )
 
     async def sample(self, prefix: str, after: str | None = None, limit: int = 1) -> OriginPage:

@@ -63,6 +63,7 @@ from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
 from impl.origin.client.responses import OriginResponse, failure_of, not_from_s3
 from impl.origin.definition import REGION, Location, Origin
 from impl.origin.validation import STORAGE_CLASS_FORM
+from impl.protocol.cache import PageQuery
 from impl.protocol.etags import md5_etag
 from impl.protocol.lineage import is_md5
 from impl.protocol.retention import ObjectLock
@@ -149,12 +150,15 @@ class S3Bucket:
         await self._call("delete_object", given, missing=OriginChanged)
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
     ) -> OriginPage:
         client = await self._client()
-        scope = Scope(client.origin, prefix)
+        scope = Scope(client.origin, prefix, is_grouped)
         page = await client.link.cursors.page(self._list, scope, after or "", limit, max_age_s, may_jump=may_jump)
-        return OriginPage(_entries(page.names), page.next_after, page.age_s, page.proves_absence)
+        folder_of = PageQuery(prefix, "", limit, is_grouped).folder_of
+        objects = _entries({name: each for name, each in page.names.items() if not folder_of(name)})
+        folders = tuple(dict.fromkeys(filter(None, map(folder_of, page.names))))
+        return OriginPage(objects, page.next_after, page.age_s, page.proves_absence, folders)
 
     async def sample_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         names, token, _ = await request_names(self._list, prefix, limit, after=after or "")
@@ -465,7 +469,7 @@ def _object_in(key: str, response: Response) -> OriginObject:
 
 def _entries(names: Mapping[str, ListedObject | None]) -> tuple[OriginEntry, ...]:
     if not all(each and each.etag for each in names.values()):
-        raise OriginUnavailable("the origin lists a name without an ETag, although it was not asked for folders")
+        raise OriginUnavailable("the origin lists a name without an ETag, which is not a folder that it was asked for")
     return tuple(
         OriginEntry(key, each.size_bytes, each.etag, each.modified_ms, storage_class=_class(each.storage_class))
         for key, each in sorted(names.items())

@@ -14,6 +14,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from impl.base.errors import AmberioError, OriginThrottled, OriginUnavailable, OriginUnusable
 from impl.base.model import Head, attribute
 from impl.base.requester import requested_max_age_s
@@ -42,6 +44,14 @@ class EvictedEntry(OriginEntry, frozen=True):
     """An entry with the ETag, size and storage class of an evicted head, which a list can show without a lookup."""
 
 
+class FolderEntry(OriginEntry, frozen=True):
+    """An entry that represents all objects of a folder, in a list with a delimiter. Only its key is meaningful."""
+
+    @classmethod
+    def of(cls, folder: str) -> "FolderEntry":
+        return cls(folder, 0, "", 0)
+
+
 class OriginRange(NamedTuple):
     """A page of an origin's entries by path. It is complete up to the path `end`, or to its end if that is None.
 
@@ -54,8 +64,11 @@ class OriginRange(NamedTuple):
     proves_absence: bool = True
 
 
-ListOrigin = Callable[[str, int, str | None], Awaitable[OriginRange]]
-"""A function of (prefix, limit, path after which to begin) that lists an origin by the cluster's paths."""
+ListOrigin = Callable[[str, int, str | None, bool], Awaitable[OriginRange]]
+"""A function that lists an origin by the cluster's paths.
+
+Its arguments are the prefix, the limit, the path after which to begin, and whether to send the delimiter `/`.
+"""
 
 
 def ttl_s(tier: OriginTier) -> float:
@@ -126,7 +139,7 @@ class KnownKeys:
         if (exchange := await note) is None:
             return _range_of(tier, (await _page_of(tier, ask, query)).page)
         page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
-        publish = self._index.publish if must_publish else self._try_publish
+        publish, seen = self._index.publish if must_publish else self._try_publish, replace(seen, is_exclusive=True)
         if await publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen):
             read_page = partial(self._index.page, tier.id, query, ANY_AGE)
             self._index.repairs.start((tier.id, query), read_page, partial(self.refresh_page, tier, query, ask))
@@ -202,19 +215,23 @@ def _label(storage_class: str) -> str:
 
 async def _page_of(tier: OriginTier, ask: ListOrigin, query: PageQuery) -> OriginsPage:
     start = f"{tier.bucket}/"
-    found = await ask(start + query.prefix, query.limit, start + query.after if query.after else None)
+    found = await ask(start + query.prefix, query.limit, start + query.after if query.after else None, query.is_grouped)
     objects = {
         tier.relative_key(path): Description(
             each.etag, each.size_bytes, each.modified_at_ms, _label(each.storage_class)
         )
         for path, each in found.entries.items()
+        if not isinstance(each, FolderEntry)
     }
-    return OriginsPage(Page(objects, [], found.end and tier.relative_key(found.end)), found.age_s, found.proves_absence)
+    folders = sorted(tier.relative_key(path) for path, each in found.entries.items() if isinstance(each, FolderEntry))
+    page = Page(objects, folders, found.end and tier.relative_key(found.end))
+    return OriginsPage(page, found.age_s, found.proves_absence)
 
 
 def _range_of(tier: OriginTier, page: Page) -> OriginRange:
     start = f"{tier.bucket}/"
     entries = {start + key: _entry(tier.prefix + key, each) for key, each in page.objects.items()}
+    entries |= {start + folder: FolderEntry.of(tier.prefix + folder) for folder in page.folders}
     return OriginRange(entries, page.next_after and start + page.next_after)
 
 

@@ -4,6 +4,10 @@ The origins are listed first, and then the registers with their tombstones. A pa
 says. For any other, the origin's entry counts like the response to a lookup, and for as long. ListObjects may
 read the index in place of an origin (known.py), and then lists the registers first.
 
+A list with the delimiter `/` passes it on to the origin, and then handles each folder like one path. A folder exists if
+it has a live register. If it has no register at all, the origin's common prefix counts like an entry. If it has only
+tombstones, they may hide all of the origin's objects, so that folder is listed key by key.
+
 An entry need not have the ETag and size of the head that was evicted, so some are looked up: those of multipart uploads
 that the cluster may have shipped, and all that it may have shipped once an entry of another kind differs, as with
 encryption. The evictor records that beforehand (eviction/rows.py), and a list reads it after the registers.
@@ -11,6 +15,7 @@ encryption. The evictor records that beforehand (eviction/rows.py), and a list r
 
 import asyncio
 import re
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
@@ -35,15 +40,17 @@ from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, is_listed, listed_bytes
 from impl.node.interface import Listing
+from impl.node.store import ListQuery
 from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
 from impl.origin.client.listing import REQUESTS_PER_PAGE_MAX
 from impl.origin.definition import origin_of
-from impl.origin.exclusive.known import EvictedEntry, OriginRange, ttl_s
+from impl.origin.exclusive.known import EvictedEntry, FolderEntry, OriginRange, ttl_s
 from impl.origin.exclusive.lookup import Lookup, decides
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.trace import LookupTrace
 from impl.protocol.cache import PageQuery
+from impl.protocol.key_ranges import END
 from impl.protocol.lineage import is_multipart
 
 LIST_S: Final = 30.0
@@ -53,6 +60,11 @@ _AFTER_RESERVED: Final = "~"
 """A name that sorts after the name of every reserved folder."""
 
 Entries = dict[str, tuple[OriginTier, OriginEntry]]
+_Range = tuple[Listing, Entries, str | None]
+"""Some registers, the origins' entries that no register overrides, and the path up to which both are complete.
+
+That path is None at the end of the list.
+"""
 
 
 class Overlay:
@@ -99,12 +111,29 @@ class Overlay:
             return None
         for tier in sources if with_older else ():
             await self._lookup.importer.await_all(tier)
+        list_range = partial(self._indexed_range if uses_index else self._range, sources, prefix, with_older)
+        return await self._merged(list_range, ListQuery(prefix, limit, after, include_deleted, with_older, is_abridged))
+
+    async def grouped_page(self, prefix: str, limit: int, after: str | None) -> Listing | None:
+        """Return a page for ListObjects with the delimiter `/`, in which the path of a folder represents its objects.
+
+        Returns None unless the prefix has one origin, and that lists like S3. A store that keeps keys as files, such as
+        MinIO or SeaweedFS, may list a folder whose last object has been deleted. The errors are those of `page`.
+        """
+        tier = self._lookup.known.tier_of(await self._resolver.route(prefix))
+        if tier is None or not tier.origin.lists_like_s3:
+            return None
+        query = ListQuery(prefix, limit, after, is_abridged=True)
+        return await self._merged(partial(self._grouped_range, await self._sources(prefix), prefix), query)
+
+    async def _merged(self, list_range: Callable[[int, str | None], Awaitable[_Range]], query: ListQuery) -> Listing:
+        """Fill a page from successive ranges. `list_range` takes a number of rows, and the path to begin after."""
+        _, limit, after, include_deleted, with_older, is_abridged = query
         items: list[tuple[str, Head]] = []
         scans: tuple[str, ...] = ()
         rows = min(limit + 1, PAGE_MAX)
         while True:
-            list_range = self._indexed_range if uses_index else self._range
-            own, entries, after = await list_range(sources, prefix, rows, after, with_older)
+            own, entries, after = await list_range(rows, after)
             scans += own.scans
             heads = {path: head for path, head in own.items if is_listed(head, include_deleted, with_older)}
             paths = sorted(path for path in heads.keys() | entries.keys() if after is None or path <= after)
@@ -135,17 +164,36 @@ class Overlay:
             has_more, after = page.next_after is not None, page.next_after
         return [tier for route in routes for tier in reversed(route.sources)]  # the last entry for a path counts
 
+    async def _grouped_range(self, sources: list[OriginTier], prefix: str, rows: int, after: str | None) -> _Range:
+        """Return the same as `_indexed_range`, but with one head or entry for each folder that has an object."""
+        own, entries, end = await self._indexed_range(sources, prefix, False, rows, after, is_grouped=True)
+        heads = dict(own.items)
+        for path, head in own.items:
+            if head.deleted and path == _folder_of(prefix, path) and (end is None or path <= end):
+                entries.pop(path, None)
+                inside = await self.page(*ListQuery(path, 1, None, is_abridged=True), uses_index=True)
+                for _, first in (inside or await self._lister.page(path, 1, None, False)).items:
+                    heads[path] = first
+        return Listing(list(heads.items()), own.next_after), entries, end
+
     async def _indexed_range(
-        self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
-    ) -> tuple[Listing, Entries, str | None]:
+        self,
+        sources: list[OriginTier],
+        prefix: str,
+        with_older: bool,
+        rows: int,
+        after: str | None,
+        *,
+        is_grouped: bool = False,
+    ) -> _Range:
         """Return the same as `_range`, but from the index if possible (spec: ReadIndex of IndexedLookup.tla)."""
-        ask_origin = partial(self._range, sources, prefix, rows, after, with_older, is_read=current_read() is not None)
+        ask_origin = partial(self._range, sources, prefix, with_older, rows, after, is_read=current_read() is not None)
         known = self._lookup.known
         tier = known.tier_of(route := await self._resolver.route(prefix))
         if tier is None or sources != [tier] or not (after or prefix).startswith(f"{tier.bucket}/"):
             return await ask_origin()
-        query = PageQuery(tier.relative_key(prefix), tier.relative_key(after or ""), rows)
-        own = await self._lister.page(prefix, rows, after, True, with_older)
+        query = PageQuery(tier.relative_key(prefix), tier.relative_key(after or ""), rows, is_grouped)
+        own = await self._registers(prefix, rows, after, with_older, is_grouped)
         found, is_due = await known.page(tier, query)
         if found is None:
             return await ask_origin(query)
@@ -159,18 +207,16 @@ class Overlay:
         self,
         sources: list[OriginTier],
         prefix: str,
+        with_older: bool,
         rows: int,
         after: str | None,
-        with_older: bool,
         query: PageQuery | None = None,
         *,
         is_read: bool = False,
-    ) -> tuple[Listing, Entries, str | None]:
+    ) -> _Range:
         """List one page of the origins, and then one page of the registers.
 
-        Returns the registers, the origins' entries that no register overrides, and the path up to which both are
-        complete, which is None at the end of the list. If the index's `query` for this page is given, the origin's
-        response is published.
+        If the index's `query` for this page is given, the origin's response is published.
 
         `is_read` is true for a client's ListObjects, which only needs the page. It may jump (`OriginBucket.list`), and
         ignores errors of the index. Warming does neither, because the page would not be cached.
@@ -190,7 +236,7 @@ class Overlay:
             entries |= await self._visible(tier, found)
             ends += filter(None, (found.end,))
         self._trace.ask(asked, prefix, "list")
-        own = await self._lister.page(prefix, rows, after, True, with_older)
+        own = await self._registers(prefix, rows, after, with_older, bool(query and query.is_grouped))
         read_s = self._clock.monotonic_s()
         if read_s - asked.at_s >= self._lookup.valid_s:
             raise self._lookup.too_slow(prefix)
@@ -200,6 +246,28 @@ class Overlay:
         overruled = ((head, entries[path][0].id) for path, head in own.items if path in entries)
         self._trace.answer(asked, prefix, read_s, overruled)
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
+
+    async def _registers(
+        self, prefix: str, rows: int, after: str | None, with_older: bool, is_grouped: bool
+    ) -> Listing:
+        """Return a page of the registers, including tombstones.
+
+        If `is_grouped` is true, a folder gets the head of one of its registers: a live one if such a one was read.
+        """
+        if not is_grouped:
+            return await self._lister.page(prefix, rows, after, True, with_older)
+        heads: dict[str, Head] = {}
+        folder = _folder_of(prefix, after or "")
+        while len(heads) < rows:
+            size = self._settings.advanced.seek_page_paths if folder else rows
+            page = await self._lister.page(prefix, size, folder + END if folder else after, True)
+            for path, head in page.items:
+                if (name := _folder_of(prefix, path) or path) not in heads or heads[name].deleted:
+                    heads[name] = head
+            if (after := page.next_after) is None:
+                return Listing(list(heads.items()), None)
+            folder = name if (name := _folder_of(prefix, after)) in heads else ""
+        return Listing(list(heads.items()), max(heads))
 
     async def _visible(self, tier: OriginTier, found: OriginRange) -> Entries:
         return {path: (tier, entry) for path, entry in found.entries.items() if await self._belongs(tier, path, entry)}
@@ -225,7 +293,7 @@ class Overlay:
         All entries do if a site was lost during a move, because it may also have deleted objects that it had not
         written.
         """
-        if isinstance(entry, EvictedEntry):
+        if isinstance(entry, EvictedEntry | FolderEntry):
             return False
         if self._may_be_inherited(tier, entry):
             return True
@@ -269,9 +337,16 @@ async def unaddressable_paths(tier: OriginTier, after: str | None, until: str | 
 
 
 async def list_entries(
-    tier: OriginTier, prefix: str, rows: int, after: str | None, *, max_age_s: float = 0, may_jump: bool = False
+    tier: OriginTier,
+    prefix: str,
+    rows: int,
+    after: str | None,
+    is_grouped: bool = False,
+    *,
+    max_age_s: float = 0,
+    may_jump: bool = False,
 ) -> OriginRange:
-    """Ask an origin for a page of its entries by path. The last two arguments are as for `Cursors.page`."""
+    """Ask an origin for a page of its entries by path. The last three arguments are as for `OriginBucket.list`."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
     if after is not None and not after.startswith(prefix):
@@ -286,7 +361,7 @@ async def list_entries(
         try:
             async with asyncio.timeout(LIST_S):
                 request = tier.origin_bucket.list(
-                    tier.key_of(prefix), token, rows, max_age_s=max_age_s, may_jump=may_jump
+                    tier.key_of(prefix), token, rows, max_age_s=max_age_s, may_jump=may_jump, is_grouped=is_grouped
                 )
                 page = await unless_client_leaves(request)
         except TimeoutError:
@@ -297,13 +372,19 @@ async def list_entries(
                 f"the prefix {prefix[:200]!r} cannot be listed ({error}); use a shorter one"
             ) from error
         is_proven &= page.proves_absence
-        by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in page.objects)
+        listed = (*page.objects, *map(FolderEntry.of, page.folders))
+        by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in listed)
         found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
         if (token := page.next_token) is None or found:
             return OriginRange(found, None if token is None else max(found), page.age_s, is_proven)
         if token.startswith(tier.reserved_prefix):
             token = max(token, tier.reserved_prefix + _AFTER_RESERVED)
     raise OriginUnavailable(f"{REQUESTS_PER_PAGE_MAX} responses of the origin have not filled one page")
+
+
+def _folder_of(prefix: str, path: str) -> str:
+    """Return the folder directly below a prefix that contains a path, or "" if there is none."""
+    return PageQuery(prefix, "", 0, is_grouped=True).folder_of(path)
 
 
 def _abridged(entry: OriginEntry) -> Head:

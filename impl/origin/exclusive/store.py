@@ -85,13 +85,14 @@ class OriginStore:
         self._registers.trace_list(query.prefix, query.after, merged)
         return merged
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool) -> ObjectListing:
+        overlay, query = self.tiering.overlay, ListQuery(prefix, limit, after, is_abridged=True)
         with self._load:
-            merged = await self.tiering.overlay.page(
-                *ListQuery(prefix, limit, after, is_abridged=True), uses_index=True
-            )
+            if is_grouped and (merged := await overlay.grouped_page(prefix, limit, after)):
+                return summarised(merged)  # The event List cannot express a folder.
+            merged = await overlay.page(*query, uses_index=True)
         if merged is None:
-            return await self._registers.list_objects(prefix, limit, after)
+            return await self._registers.list_objects(prefix, limit, after, is_grouped)
         self._registers.trace_list(prefix, after, page := summarised(merged))
         return page
 

@@ -233,9 +233,13 @@ class IndexReplica:
                 for fact in (fact for fact, installs in pieces if not installs):
                     lacking += map(only, table.reconcile(fact, is_list=is_list))
                 table.forget_folders(seen.facts)
-                for folder in seen.folders:
-                    if table.add_folder(folder, None if first_overlap(below(folder), changed) else note):
-                        lacking.append(below(folder))
+                for folder in map(below, seen.folders):
+                    # Any absence may hide the object for which the origin has listed the folder.
+                    if not seen.is_exclusive and table.has_only_absences(folder):
+                        table.discard(folder)
+                        lacking.append(folder)
+                    if note and not first_overlap(folder, changed):
+                        table.add_folder(folder.start, note)
                 covered = union((*ranges, *map(below, seen.folders)))
                 table.suspect([each.start for each in suspected if is_within(each.start, covered)])
             return lacking[:LACKING_MAX]

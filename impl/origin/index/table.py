@@ -104,18 +104,9 @@ class IndexTable:
             for folder in self._starting_in(keys, FOLDER):
                 self._delete(folder, FOLDER)
 
-    def add_folder(self, folder: str, note: Note | None) -> bool:
-        """Forget the absences in a folder unless one of its objects is known, and return whether there were any.
-
-        Any of them may hide the object for which the origin has listed the folder. With a note, also record that the
-        folder has an object.
-        """
-        keys = below(folder)
-        if is_contradicted := self.has_only_absences(keys):
-            self.discard(keys)
-        if note:
-            self._put(Entry(folder, next_key(folder), ABSENT, note), kind=FOLDER)
-        return is_contradicted
+    def add_folder(self, folder: str, note: Note) -> None:
+        """Record that a folder has an object."""
+        self._put(Entry(folder, next_key(folder), ABSENT, note), kind=FOLDER)
 
     def suspect(self, keys: Sequence[str]) -> None:
         """Mark some keys, and the folders that contain them, for revalidation."""

@@ -162,6 +162,7 @@ class ListObjects(Message, frozen=True):
     prefix: str
     limit: int
     after: str | None
+    is_grouped: bool
 
 
 class Change(Message, frozen=True):

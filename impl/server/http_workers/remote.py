@@ -122,8 +122,8 @@ class RemoteNode(OnlyInNode):
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncGenerator[Piece, None]:
         return self._bodies.read(path, head, start, end)
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        return await self._link.ask(messages.ListObjects(prefix, limit, after), ObjectListing)
+    async def list_objects(self, prefix: str, limit: int, after: str | None, is_grouped: bool = False) -> ObjectListing:
+        return await self._link.ask(messages.ListObjects(prefix, limit, after, is_grouped), ObjectListing)
 
     async def write(
         self,

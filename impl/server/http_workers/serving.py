@@ -79,7 +79,7 @@ class WorkerCalls:
             case messages.ReadLeased():
                 return await self._leased(message.path)
             case messages.ListObjects():
-                return await node.list_objects(message.prefix, message.limit, message.after)
+                return await node.list_objects(message.prefix, message.limit, message.after, message.is_grouped)
             case messages.ReadBody():
                 await _stream(call, node.body(message.path, message.head, message.start, message.end))
             case messages.ReadShared():

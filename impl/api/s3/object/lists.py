@@ -45,9 +45,9 @@ ListKeys = Callable[[S3Call, str, str, str | None, int], Awaitable[Keys]]
 
 
 async def _own_keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, max_keys: int) -> Keys:
-    seek_items = call.node.advanced.seek_page_paths
+    source, seek_items = _summaries(call, is_grouped=delimiter == "/"), call.node.advanced.seek_page_paths
     keys = await listing.list_keys(
-        _summaries(call), prefix=prefix, delimiter=delimiter, marker=marker, max_keys=max_keys, seek_items=seek_items
+        source, prefix=prefix, delimiter=delimiter, marker=marker, max_keys=max_keys, seek_items=seek_items
     )
     return keys, ()
 
@@ -173,12 +173,12 @@ async def _objects(
     return result, keys, headers
 
 
-def _summaries(call: S3Call) -> listing.PageSource[Summary]:
+def _summaries(call: S3Call, *, is_grouped: bool) -> listing.PageSource[Summary]:
     start = object_path(call.bucket, "")
     skipped = len(start)
 
     async def source(prefix: str, after: str | None, limit: int) -> SourcePage[Summary]:
-        page = await call.node.list_objects(start + prefix, limit, None if after is None else start + after)
+        page = await call.node.list_objects(start + prefix, limit, None if after is None else start + after, is_grouped)
         items = [(summary.path[skipped:], summary) for summary in page.items]
         return SourcePage(items, None if page.next_after is None else page.next_after[skipped:])
 

@@ -96,7 +96,7 @@ class StubBucket:
         await self.after("delete_object")
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
     ) -> OriginPage:
         return await self.sample_objects(prefix, after, limit)
 
