@@ -172,7 +172,10 @@ class AdvancedSettings(Section, frozen=True):
     These jobs act on only a few of the rows.
     """
     job_page_rows: _PageSize = 256
-    """The number of database rows read at a time by jobs that may act on each, such as write-back and lifecycle."""
+    """The number of database rows read at a time by jobs that may act on each, such as write-back and lifecycle.
+
+    It is also the number of listed keys that enter the cache's index in one step.
+    """
     verify_page_rows: _PageSize = 64
     """The number of database rows, with their bodies, that scrubbing and slot moves read at a time.
 

@@ -189,6 +189,13 @@ class Observation(msgspec.Struct, frozen=True, array_like=True):
         """Return the observation of single keys, in which None stands for an unknown change."""
         return cls([Fact(key, next_key(key), keys[key]) for key in sorted(keys)])
 
+    def in_parts(self, size: int) -> Iterator["Observation"]:
+        """Yield observations of disjoint keys that together equal this one. Each has up to `size` facts or folders."""
+        for first in range(0, max(len(self.facts), 1), size):
+            yield replace(self, facts=self.facts[first : first + size], folders=[])
+        for first in range(0, len(self.folders), size):
+            yield replace(self, facts=[], folders=self.folders[first : first + size])
+
 
 class Freshness(msgspec.Struct, frozen=True, array_like=True):
     """The entries that a reader accepts: those younger than `max_age_s`, with at most the given suspicion."""

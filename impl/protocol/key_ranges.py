@@ -6,6 +6,7 @@ with a slash.
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from typing import Final
 
 import msgspec
@@ -13,6 +14,7 @@ import msgspec
 HIGHEST: Final = "\U0010ffff"
 END: Final = HIGHEST * 257
 """A string that sorts after every key, because a key has at most 1,024 bytes."""
+_borders: Final = attrgetter("start", "stop")
 
 
 class KeyRange(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -51,13 +53,15 @@ def below(prefix: str) -> KeyRange:
 
 def union(ranges: Iterable[KeyRange]) -> list[KeyRange]:
     """Return the fewest ranges that contain the same keys as the given ones, in order."""
-    joined: list[KeyRange] = []
-    for start, stop in sorted((each.start, each.stop) for each in ranges):
-        if joined and start <= joined[-1].stop:
-            joined[-1] = KeyRange(joined[-1].start, max(stop, joined[-1].stop))
-        else:
-            joined.append(KeyRange(start, stop))
-    return joined
+    starts: list[str] = []
+    stops: list[str] = []
+    for start, stop in sorted(map(_borders, ranges)):
+        if not stops or start > stops[-1]:
+            starts.append(start)
+            stops.append(stop)
+        elif stop > stops[-1]:
+            stops[-1] = stop
+    return list(map(KeyRange, starts, stops))
 
 
 def is_within(key: str, ranges: Sequence[KeyRange]) -> bool:

@@ -33,7 +33,7 @@ from impl.config.cluster import NodeSettings
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tls import PeerTls, tested_peer_contexts
-from impl.host.event_loop import tune_garbage_collector
+from impl.host.event_loop import tune_interpreter
 from impl.host.freed_memory import FreedMemory
 from impl.host.progress import TICK_S, progress
 from impl.host.systemd import report_started
@@ -101,7 +101,7 @@ async def serve(
     node, failed = server.runtime.node, server.runtime.failed
     try:
         await _until_recovered(server.takeover, stop.leave, failed)
-        tune_garbage_collector()
+        tune_interpreter()
         report_started("serving")
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
             "serving", address=str(me.bind_addr), cluster_id=node.cluster_id, incarnation=node.incarnation

@@ -8,6 +8,8 @@ from typing import Final, NamedTuple
 from urllib.parse import unquote_plus
 from xml.etree.ElementTree import Element
 
+import msgspec
+
 from impl.base.errors import OriginUnavailable
 from impl.base.request_scope import parsed
 from impl.config.tiers import KEY_BYTES_MAX
@@ -26,7 +28,7 @@ SendList = Callable[[Mapping[str, str]], Awaitable[bytes]]
 """A function that sends a GET with this query to an origin's bucket, and returns the response's document."""
 
 
-class ListedObject(NamedTuple):
+class ListedObject(msgspec.Struct, frozen=True, gc=False):
     """An object in a list. `restore` has the form of the header x-amz-restore. A text is "" if the list lacks it."""
 
     etag: str
@@ -111,9 +113,9 @@ def listed_object(item: Element) -> ListedObject:
         raise OriginUnavailable("the origin lists an object without a valid size or time") from None
     if not 0 <= size_bytes <= OBJECT_BYTES_MAX or len(etag := item.findtext("ETag", "").strip('"')) > KEY_BYTES_MAX:
         raise OriginUnavailable("the origin lists an object whose size or ETag S3 does not allow")
-    storage_class, algorithm, kind = (
-        item.findtext(tag, "")[:_LABEL_CHARACTERS_MAX] for tag in ("StorageClass", "ChecksumAlgorithm", "ChecksumType")
-    )
+    storage_class = item.findtext("StorageClass", "")[:_LABEL_CHARACTERS_MAX]
+    algorithm = item.findtext("ChecksumAlgorithm", "")[:_LABEL_CHARACTERS_MAX]
+    kind = item.findtext("ChecksumType", "")[:_LABEL_CHARACTERS_MAX]
     return ListedObject(etag, size_bytes, modified_ms, storage_class, algorithm, kind, _restore(item))
 
 

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from html import unescape
+from itertools import chain
 from typing import Final
 from urllib.parse import quote, urlsplit
 from xml.etree.ElementTree import Element
@@ -29,7 +30,7 @@ ELEMENTS_MAX: Final = 100_000
 """The maximum number of elements in an origin's document. A list of 10,000 parts has about 60,000."""
 TEXT_CHARS_MAX: Final = 16 * 1024
 """The maximum length of a value in an origin's document. The parsers of numbers and dates are not linear."""
-_TOO_DEEP: Final = "/".join("*" * 16)
+DEPTH_MAX: Final = 16
 _ROOT: Final = re.compile(rb"<(\w+)")
 
 
@@ -138,7 +139,10 @@ def parse(document: bytes) -> Element:
         root = parse_xml(document.strip(), ELEMENTS_MAX)
     except ValueError as error:
         raise OriginUnavailable(f"the origin's response is no valid XML: {error}") from None
-    if root.find(_TOO_DEEP) is not None:
+    level = [root]
+    for _ in range(DEPTH_MAX):
+        level = [*chain.from_iterable(filter(len, level))]
+    if level:
         raise OriginUnavailable("the origin's response is nested more deeply than any of S3")
     if max(map(len, map(str.strip, root.itertext())), default=0) > TEXT_CHARS_MAX:
         raise OriginUnavailable("the origin's response has a longer value than any of S3")

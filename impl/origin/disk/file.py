@@ -23,7 +23,7 @@ that requests for missing keys take none of the pin's space. Every other loss be
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from enum import IntEnum
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
 import apsw
@@ -93,8 +93,8 @@ _OVERLAPPING: Final = f"""{_OF_BODY} and start < ?5 and start + length > ?4
 It relies on the fact that items never overlap each other.
 """
 _ENTRIES: Final = "items indexed by entries join contents using(id) where origin = ? and version = ? and start < 0"
-_UPSERT: Final = """insert into items values(null, ?, ?, ?, ?, max(?, 1), ?, ?, 0, ?, ?)
-    on conflict do update set length = excluded.length, size = excluded.size, position = excluded.position"""
+_OR_UPDATE: Final = """on conflict do update
+    set length = excluded.length, size = excluded.size, position = excluded.position"""
 _BELOW: Final = "origin = ? and key >= ? and key < ?"
 
 
@@ -228,17 +228,23 @@ class CacheFile:
         self.sync_removals()
 
     def put_entries(self, values: Mapping[Name, bytes]) -> None:
-        """Store some entries. One that replaces a held entry is held too."""
+        """Store some entries. One that replaces a held entry is held too.
+
+        Each statement inserts many rows, because a statement with a trigger costs as much to begin as to insert a row.
+        """
         rows = [
-            (*name, len(value), _Queue.INDEX.value, position, _size_bytes(name, value), 0)
+            (*name, position, _size_bytes(name, value), _checksum(name, value), value)
             for position, (name, value) in enumerate(values.items(), self._position + 1)
         ]
         self._position += len(rows)
-        self._connection.executemany(_UPSERT, rows)
-        self._connection.executemany(
-            f"replace into contents select id, ?5, ?6 from items where {_NAMED}",
-            [(*name, _checksum(name, value), value) for name, value in values.items()],
-        )
+        items = f"select null, origin, key, version, start, length(value), {_Queue.INDEX:d}, position, 0, size, 0"
+        contents = "select id, checksum, value from batch cross join items using(origin, key, version, start)"
+        for first in range(0, len(rows), ENTRIES_BATCH_MAX):
+            some = rows[first : first + ENTRIES_BATCH_MAX]
+            marks, bindings = ",".join(["(?,?,?,?,?,?,?,?)"] * len(some)), [*chain.from_iterable(some)]
+            batch = f"with batch(origin, key, version, start, position, size, checksum, value) as (values {marks})"
+            self._execute(f"{batch} insert into items {items} from batch where true {_OR_UPDATE}", bindings)
+            self._execute(f"{batch} replace into contents {contents}", bindings)
         self._has_unsynced_hold = bool(self._queues)
 
     def delete_entry(self, name: Name, keys: KeyRange) -> None:
@@ -484,7 +490,8 @@ class CacheFile:
             queue = _Queue.MAIN if was_ghost else _Queue.SMALL
         self._position += 1
         row = (*name, length, queue, self._position, file_bytes + _size_bytes(name, value), file_bytes)
-        item: int = self._value(f"{_UPSERT} returning id", *row)
+        insert = "insert into items values(null, ?, ?, ?, ?, max(?, 1), ?, ?, 0, ?, ?)"
+        item: int = self._value(f"{insert} {_OR_UPDATE} returning id", *row)
         self._execute("replace into contents values(?, ?, ?)", (item, _checksum(name, value), value))
         return item
 

@@ -53,6 +53,7 @@ class IndexReplica:
         self._store = store
         self._trace = trace
         self._generations = Generations(advanced.cache_generations_max, clock.monotonic_s())
+        self._step_keys = advanced.job_page_rows
         self._recent_max = 1 + advanced.cache_memory_bytes // ENTRY_MEMORY_BYTES
         self._recent = OrderedDict[tuple[str, str], Entry | object]()
         """The entries of recently read keys, and a placeholder for each key that is being read from the file."""
@@ -117,17 +118,25 @@ class IndexReplica:
 
         def find(file: CacheFile) -> list[str]:
             since_s = call.note.monotonic_s - call.age_s if call.note.process == self._process else -math.inf
-            changed = self._generations.since_time(since_s, call.origin_id)
+            changed = [*filter(call.query.keys.overlaps, self._generations.since_time(since_s, call.origin_id))]
             return doubtful_names(IndexTable(file, call.origin_id), call.query, call.page, changed)
 
         return await self._store.on_thread(partial(self._store.with_file, find, list[str]()))
 
     async def publish(self, call: Publish) -> Published:
-        """Store an observation. Where it may be outdated, only remove what contradicts it."""
-        self._forget_recent(call.origin_id, [*call.observation.facts, *map(below, call.observation.folders)])
-        published = self._store.on_thread(partial(self._publish, call))
-        self._store.put({})  # This evicts down to the limit.
-        return await published
+        """Store an observation. Where it may be outdated, only remove what contradicts it.
+
+        The protocol treats each key by itself. A page is therefore stored in several steps, between which the cache's
+        thread serves hits.
+        """
+        results: list[Published] = []
+        for part in call.observation.in_parts(self._step_keys):
+            self._forget_recent(call.origin_id, [*part.facts, *map(below, part.folders)])
+            published = self._store.on_thread(partial(self._publish, replace(call, observation=part)))
+            self._store.put({})  # This evicts down to the limit.
+            results.append(await published)
+        lacking = [keys for each in results for keys in each.lacking][:LACKING_MAX]
+        return Published(all(each.is_stored for each in results), lacking, any(each.is_overtaken for each in results))
 
     async def suspect(self, call: Suspect) -> None:
         """Mark the entries of some keys for revalidation, as well as responses that are still on their way.

@@ -1,6 +1,7 @@
 """Asks a shared origin for a page of a list, in the terms of the index."""
 
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from typing import Final
 
 from impl.base.errors import OriginUnavailable
@@ -62,10 +63,11 @@ def description_of(listed: ListedObject) -> Description:
 
     The time is cut to whole seconds, so that an object is listed in the same way whether a list or a HEAD has shown it.
     """
-    headers = (
-        (STORAGE_CLASS, listed.storage_class),
-        (CHECKSUM_TYPE, listed.checksum_type),
-        (CHECKSUM_START + listed.checksum_algorithm.lower(), ""),
-        (RESTORE, listed.restore),
-    )
-    return Description(listed.etag, listed.size_bytes, listed.modified_ms // 1000 * 1000, listed_labels(headers))
+    labels = _labels(listed.storage_class, listed.checksum_type, listed.checksum_algorithm, listed.restore)
+    return Description(listed.etag, listed.size_bytes, listed.modified_ms // 1000 * 1000, labels)
+
+
+@lru_cache
+def _labels(storage_class: str, checksum_type: str, algorithm: str, restore: str) -> str:
+    checksum = (CHECKSUM_TYPE, checksum_type), (CHECKSUM_START + algorithm.lower(), "")
+    return listed_labels(((STORAGE_CLASS, storage_class), *checksum, (RESTORE, restore)))

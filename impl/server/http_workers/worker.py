@@ -43,7 +43,7 @@ from impl.base.request_scope import DocumentBudget
 from impl.config.limits import HttpLimits
 from impl.config.tls import Certificate, empty_server_context
 from impl.host.anonymous_files import anonymous_file
-from impl.host.event_loop import run, tune_garbage_collector
+from impl.host.event_loop import run, tune_interpreter
 from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
@@ -272,7 +272,7 @@ async def _main(name: str, channel_descriptor: int, connections_descriptor: int,
     configuration = await configuration_from(link)
     logs.set_up(configuration.settings.logging, configuration.node_id, worker=name)
     started.set_result(worker := HttpWorker(name, link, counters_in(counters_descriptor), configuration))
-    tune_garbage_collector()
+    tune_interpreter()
     connections = socket.socket(fileno=connections_descriptor)
     connections.setblocking(False)
     readable = asyncio.Event()
