@@ -103,7 +103,8 @@ class Budget:
 
         The bytes must be free, the client must be within its fair share, and no eligible request may be waiting.
         """
-        if any(self._eligible()) or not self._fits(size_bytes) or not self._is_eligible(loan, size_bytes):
+        must_queue = self._waiting and any(self._eligible())
+        if must_queue or not self._fits(size_bytes) or not self._is_eligible(loan, size_bytes):
             return False
         self._lend(loan, size_bytes)
         return True
@@ -179,7 +180,7 @@ class Budget:
 
     def _grant(self) -> None:
         """Grant waiting requests, starting with the client that holds the least, until one does not fit."""
-        while first := min(self._eligible(), key=self._share, default=None):
+        while self._waiting and (first := min(self._eligible(), key=self._share, default=None)):
             if not self._fits(first.size_bytes):
                 return
             self._waiting.remove(first)

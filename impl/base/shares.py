@@ -8,15 +8,16 @@ The rule applies to each account, to each origin, and to each origin within the 
 1,024 requests, a lone account gets 896. If one of its origins stalls, that origin gets 784 of the 896.
 """
 
-from collections import Counter
-from typing import Final, NamedTuple
+from typing import Final
+
+import msgspec
 
 SHARE: Final = 7 / 8
 GUARANTEED_SHARE: Final = 1 / 64
 """The fraction of a resource that a holder may always use, even when others have exceeded their shares."""
 
 
-class Holder(NamedTuple):
+class Holder(msgspec.Struct, frozen=True, order=True, gc=False):
     """The account and origin id to which a share of a resource belongs. All anonymous clients are the account ""."""
 
     account: str = ""
@@ -33,8 +34,8 @@ class Shares:
 
     def __init__(self) -> None:
         self.total = 0
-        self._held = Counter[tuple[str | None, str | None]]()
-        """The amounts held, by (account, origin). None in a key stands for the sum over all accounts or origins."""
+        self._held: dict[Holder | tuple[str | None, str | None], int] = {}
+        """The amounts held, by holder. In a key (account, origin), None stands for the sum over all of them."""
 
     def add(self, holder: Holder, amount: int) -> None:
         """Record that a holder has taken this amount, or has released it if the amount is negative."""
@@ -45,14 +46,15 @@ class Shares:
 
     def held_by(self, holder: Holder) -> int:
         """Return the amount that a holder has."""
-        return self._held[holder]
+        return self._held.get(holder, 0)
 
     def may_take(self, holder: Holder, capacity: float) -> bool:
         """Return whether a holder is below its share of a resource of this size."""
-        own, of_account = self._held[holder], self._held[holder.account, None]
-        of_origin = self._held[None, holder.origin] if holder.origin else own
+        own = self._held.get(holder, 0)
+        of_origin = self._held.get((None, holder.origin), 0) if holder.origin else own
         if of_origin < GUARANTEED_SHARE * capacity:
             return True
+        of_account = self._held.get((holder.account, None), 0)
         account_share = share_of(capacity, self.total - of_account)
         if not holder.origin:
             return of_account < account_share

@@ -157,8 +157,9 @@ class NodeContext:
         if not self.topology.is_serving:
             node_id = self.topology.node_id
             return f"{node_id} is not a member of the cluster; use another node, or run `amberio members add`"
-        missing = [node for node in self.topology.others if node not in self.fence.confirmations]
-        if not self.store.disks.behind or not missing:
+        if not self.store.disks.behind:
+            return None
+        if not (missing := [node for node in self.topology.others if node not in self.fence.confirmations]):
             return None
         if self.fence.is_partial and slot is not None and slot not in self.store.disks.behind:
             return None

@@ -70,7 +70,7 @@ class Cache(Job):
         Raises NotFinalized while nodes of release 0.1 may be running, because their writes do not update the index.
         """
         self._context.version.require(Feature.CACHE_INDEX)
-        return SharedBucket(bucket, origin, self.origins, self.index, self._lookups, self.pages)
+        return SharedBucket(bucket, origin, self.origins, self.index, self._lookups, self.pages, self.traffic(bucket))
 
     def traffic(self, bucket: str) -> Traffic:
         """Return this node's counters of reads, misses and origin requests for a bucket."""

@@ -10,11 +10,12 @@ The version only rises, so it needs no consensus. Any node that has prepared may
 """
 
 from collections.abc import Collection, Mapping
-from enum import Enum
+from enum import StrEnum
+from functools import cache
 from typing import Final, NamedTuple
 
 
-class Feature(Enum):
+class Feature(StrEnum):
     """A capability that needs a newer cluster version, because an earlier release would misread or drop its data.
 
     The value describes the feature in messages to operators.
@@ -74,6 +75,7 @@ UNDECIDED: Final = 0
 """The cluster version that a node reports if it has never served."""
 
 
+@cache
 def first_with(feature: Feature) -> int:
     """Return the lowest cluster version in which a feature may be used."""
     return min(version for version, formats in VERSIONS.items() if feature in formats.features)

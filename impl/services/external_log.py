@@ -3,8 +3,9 @@
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from dataclasses import dataclass
 from typing import Final, Protocol
+
+import msgspec
 
 from impl.base.background import Job
 from impl.config.settings import ExternalLogSettings
@@ -85,8 +86,7 @@ class ExternalLog(Job):
         """Return a problem for the health check, or "" if there is none."""
 
 
-@dataclass
-class Viewpoint:
+class Viewpoint(msgspec.Struct):
     """The position in the external log at which one request reads, and the position that it has observed.
 
     Attributes:

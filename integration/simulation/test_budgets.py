@@ -28,6 +28,8 @@ pytestmark = pytest.mark.gate
 SERVER: Final = package_directory("impl")
 BUDGETS: Final = tomllib.loads((SERVER.parent / "ci/budgets.toml").read_text())
 SHAPES: Final = {"1 node": ClusterShape(1, 1, 1, slots=4), "3 nodes": ClusterShape(3, 3, 2, slots=4)}
+AUDIT: Final = "_keep_watch"
+"""The function in which the simulator inspects the nodes 25 times a second. Its calls are not the server's work."""
 ROOM: Final = 0.05
 BODY: Final = bytes(4096)
 REPEATS: Final = 30
@@ -39,11 +41,13 @@ async def calls_for(work: Callable[[int], Awaitable[object]]) -> int:
 
     `work` gets a new number each time. The resumption of a coroutine or a generator counts as a call.
     """
-    calls, start = 0, f"{SERVER}/"
+    calls, start, is_auditing = 0, f"{SERVER}/", False
 
     def count(frame: FrameType, event: str, _: object) -> None:
-        nonlocal calls
-        calls += event == "call" and frame.f_code.co_filename.startswith(start)
+        nonlocal calls, is_auditing
+        if frame.f_code.co_name == AUDIT and event in ("call", "return"):
+            is_auditing = event == "call"
+        calls += event == "call" and not is_auditing and frame.f_code.co_filename.startswith(start)
 
     for number in range(REPEATS):
         await work(number)

@@ -23,9 +23,7 @@ from impl.base.s3_errors import (
 
 EXPIRES_S_MAX: Final = 7 * 24 * 3600
 CREDENTIAL_CHARACTERS_MAX: Final = 256
-_HEADER: Final = re.compile(
-    rf"{ALGORITHM} +Credential=([^ ,]+) *, *SignedHeaders=([^ ,]+) *, *Signature=([0-9a-f]{{64}}) *"
-)
+_BEFORE_SIGNATURE: Final = re.compile(rf"{ALGORITHM} +Credential=([^ ,]+) *, *SignedHeaders=([^ ,]+) *, *Signature")
 SIGNATURE: Final = re.compile(r"[0-9a-f]{64}")
 _TIMESTAMP: Final = re.compile(r"([0-9]{4})([0-9]{2})([0-9]{2})T([0-9]{2})([0-9]{2})([0-9]{2})Z")
 _EXPIRES: Final = re.compile(r"[0-9]{1,9}")
@@ -78,25 +76,27 @@ def header_claim(headers: Mapping[bytes, bytes], body_sha256: str = "") -> Signe
         InvalidArgument: The header uses a scheme that is not AWS's.
     """
     text = headers[b"authorization"].decode("latin-1")
-    match = _HEADER.fullmatch(text)
-    if match is None:
+    start, _, signature = text.rstrip(" ").rpartition("=")
+    if (fields := _fields_in(start)) is None or not SIGNATURE.fullmatch(signature):
         raise _unreadable(text)
-    credential, names, signature = match.groups()
+    credential, names = fields
     timestamp, time_s = header_time(headers)
     access_key_id, scope = read_credential(credential, timestamp, AuthorizationHeaderMalformed)
     payload = body_sha256 or declared_payload(headers)
     if not payload:
         raise InvalidRequest("Missing required header for this request: x-amz-content-sha256")
-    return SignedCredentials(
-        access_key_id,
-        scope,
-        timestamp,
-        time_s,
-        tuple(names.encode("latin-1").split(b";")),
-        signature,
-        payload,
-        AuthorizationHeaderMalformed,
-    )
+    wrong = AuthorizationHeaderMalformed
+    return SignedCredentials(access_key_id, scope, timestamp, time_s, names, signature, payload, wrong)
+
+
+@memoize()
+def _fields_in(start: str) -> tuple[str, tuple[bytes, ...]] | None:
+    """Return the credential and the signed names in an Authorization header up to its signature, or None.
+
+    A client sends the same text with most of its requests.
+    """
+    found = _BEFORE_SIGNATURE.fullmatch(start)
+    return found and (found[1], tuple(found[2].encode("latin-1").split(b";")))
 
 
 def _unreadable(text: str) -> S3Error:

@@ -3,7 +3,7 @@
 import hmac
 import re
 from collections.abc import Mapping
-from enum import Enum
+from enum import StrEnum
 from typing import Final
 
 import msgspec
@@ -15,7 +15,7 @@ UNSIGNED: Final = "UNSIGNED-PAYLOAD"
 _SHA256: Final = re.compile(r"[0-9a-fA-F]{64}")
 
 
-class PayloadKind(Enum):
+class PayloadKind(StrEnum):
     """The ways in which a body can be signed, by the value of x-amz-content-sha256. `EXACT` stands for any digest."""
 
     EXACT = "sha256"

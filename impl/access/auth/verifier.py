@@ -5,7 +5,7 @@ import hmac
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
-from enum import Enum
+from enum import StrEnum
 from typing import Final, Literal
 from urllib.parse import quote, unquote
 
@@ -102,7 +102,7 @@ def _untimed(stage: Stage) -> None:
     """Do nothing. This is the stage callback of requests that are not sampled."""
 
 
-class AuthKind(Enum):
+class AuthKind(StrEnum):
     """The way in which a request was authenticated. The values are those of the condition key s3:authType."""
 
     ANONYMOUS = ""
@@ -133,7 +133,7 @@ class Verified(msgspec.Struct, frozen=True):
         if self.kind is AuthKind.ANONYMOUS:
             return None
         signed_at_s = self.signed_at_s if self.kind in (AuthKind.QUERY, AuthKind.FORM) else None
-        return Signature(self.kind.value, self.algorithm, self.payload.sha256 or self.payload.kind.value, signed_at_s)
+        return Signature(self.kind, self.algorithm, self.payload.sha256 or self.payload.kind, signed_at_s)
 
 
 class Verifier:
@@ -460,7 +460,7 @@ def _check_headers(claim: SignedCredentials, headers: Mapping[bytes, bytes]) -> 
             raise SignatureDoesNotMatch(
                 f"the header {name.decode('latin-1')[:80]!r} was signed, but is not in the request"
             )
-    unsigned = [name for name in headers if (name[:6] == b"x-amz-" or name == AT_SEQ) and name not in signed]
+    unsigned = [name for name in headers if name not in signed and (name[:6] == b"x-amz-" or name == AT_SEQ)]
     if b"host" not in signed:
         unsigned.append(b"host")
     if unsigned:

@@ -8,7 +8,7 @@ import msgspec
 from impl.access.credentials import Identity
 from impl.api.admin.audit import Auditor, kind_of_write
 from impl.api.admin.limits import subjects_of
-from impl.api.http.exchange import Operation, Request, Response, respond_to
+from impl.api.http.exchange import Operation, Request, Response, failure_response
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
 from impl.services.admin.rate_limits import RateLimiter
@@ -69,7 +69,10 @@ class Middleware:
 
         async def handle(request: Request) -> Response:
             request.admit = admit
-            response = await respond_to(request, inner)
+            try:
+                response = await inner.handle(request)
+            except Exception as error:
+                response = failure_response(request, inner, error)
             if limiter.limits and not is_admin and response.status != 503:
                 limiter.charge(subjects_of(request.identity), _body_bytes(request, response))
             name = request.operation or inner.name

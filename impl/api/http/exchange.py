@@ -262,8 +262,7 @@ def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = 
 async def respond_to(request: Request, operation: Operation) -> Response:
     """Run an operation's handler, and return its response.
 
-    Errors are not raised. An AmberioError becomes its JSON response, and any other exception is logged and becomes a
-    response with status 500.
+    Errors are not raised, but returned as by `failure_response`.
     """
     ARRIVAL.set(arrival := Arrival(request.received_ms, request.method))
     if directives := request.headers.get(b"cache-control"):
@@ -273,16 +272,24 @@ async def respond_to(request: Request, operation: Operation) -> Response:
         CLIENT_REQUEST.set(named := ClientRequest(client_id[:CLIENT_REQUEST_ID_BYTES_MAX].decode(errors="replace")))
     try:
         return await operation.handle(request)
-    except AmberioError as error:
-        drop_tracebacks(error)
-        return error_response(error, request.request_id)
-    except Exception:
-        log.exception("request failed", operation=operation.name, path=request.path, request_id=request.request_id)
-        return error_response(InternalError("an unexpected error; see the log for the traceback"), request.request_id)
+    except Exception as error:
+        return failure_response(request, operation, error)
     finally:
         arrival.at_ms = 0
         if named is not None:
             named.is_finished = True
+
+
+def failure_response(request: Request, operation: Operation, error: Exception) -> Response:
+    """Return the JSON response for an exception of an operation's handler. Call this in the `except` clause.
+
+    Any exception other than an AmberioError is logged, and gets the status 500.
+    """
+    if isinstance(error, AmberioError):
+        drop_tracebacks(error)
+        return error_response(error, request.request_id)
+    log.exception("request failed", operation=operation.name, path=request.path, request_id=request.request_id)
+    return error_response(InternalError("an unexpected error; see the log for the traceback"), request.request_id)
 
 
 def _max_age_s(directives: bytes) -> int | None:

@@ -149,7 +149,7 @@ async def _authorize(call: S3Call, action: str) -> S3Call:
     """Check the permissions that depend on no object, and return the call with the others as `deferred`."""
     if action == OF_ANY_KEY:
         return await _admit_to_account(call)
-    if not _may_all(call) and call.verified.identity.anonymous and _overrides_headers(call):
+    if call.verified.identity.anonymous and not _may_all(call) and _overrides_headers(call):
         raise InvalidRequest("Request specific response headers cannot be used for anonymous GET requests.")
     source = call.headers.get("x-amz-copy-source") if action == _WRITE else None
     named = None if source is None else copy_source(source)
@@ -231,10 +231,11 @@ async def _admit_to_write(call: S3Call, authorizer: Authorizer[Bucket], source: 
 
 async def _authorizer(call: S3Call, name: str, expected: str) -> Authorizer[Bucket]:
     """Return the authorizer for a bucket. Raise AccessDenied if the header named `expected` has another owner."""
-    may_adopt = call.node.is_importing() and _may_all(call)  # nobody else could use an imported bucket
-    bucket = await (call.buckets.require_or_adopt(name) if may_adopt else call.buckets.require(name))
+    buckets, may_all = call.buckets, _may_all(call)
+    may_adopt = may_all and buckets.node.is_importing()  # nobody else could use an imported bucket
+    bucket = await (buckets.require_or_adopt(name) if may_adopt else buckets.require(name))
     check_owner(expected, call.headers.get(expected), bucket.owner)
-    return Authorizer(call.verified.identity, bucket, call.properties, may_all=_may_all(call))
+    return Authorizer(call.verified.identity, bucket, call.properties, may_all)
 
 
 def _may_all(call: S3Call) -> bool:

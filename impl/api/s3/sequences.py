@@ -34,10 +34,9 @@ class Viewing:
     """
 
     def __init__(self, request: Request) -> None:
-        at_least = request.header(AT_LEAST.encode())
-        self._view = Viewpoint(
-            request.method in ("GET", "HEAD"), 0 if at_least is None else _number(AT_LEAST, at_least)
-        )
+        self._view = Viewpoint(request.method in ("GET", "HEAD"))
+        if (at_least := request.headers.get(AT_LEAST.encode())) is not None:
+            self._view.at_least = _number(AT_LEAST, at_least.decode("latin-1"))
 
     def __enter__(self) -> Viewpoint:
         self._before = VIEWPOINT.set(self._view)

@@ -6,7 +6,7 @@ heals.
 """
 
 import asyncio
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -29,16 +29,17 @@ class _Lane:
         self.size_bytes = 0
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
 
-    async def enter(self, size_bytes: int) -> None:
-        """Wait until this many more bytes may be sent."""
+    async def enter(self, size_bytes: int, wait_s: float) -> None:
+        """Wait until this many more bytes may be sent. Raises TimeoutError after `wait_s`."""
         if not self._waiting and self._fits(size_bytes):
             self.size_bytes += size_bytes
             return
         entered: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.append((size_bytes, entered))
         try:
-            await entered
-        except asyncio.CancelledError:
+            async with asyncio.timeout(wait_s):
+                await entered
+        except (asyncio.CancelledError, TimeoutError):
             if entered.done() and not entered.cancelled():
                 self.leave(size_bytes)
             raise
@@ -62,9 +63,8 @@ class Lanes:
     """
 
     def __init__(self, wait_s: float, advanced: AdvancedSettings) -> None:
-        self._advanced = advanced
         self._wait_s = wait_s
-        self._lanes: dict[str, _Lane] = {}
+        self._lanes = defaultdict[str, _Lane](partial(_Lane, advanced))
         self._sending: dict[asyncio.Task[AmberioError | None], None] = {}  # the event loop holds only weak references
 
     @property
@@ -98,10 +98,9 @@ class Lanes:
 
         After `on_begun` is called, the task must not be cancelled, because that would close the link.
         """
-        lane = self._lanes.setdefault(node, _Lane(self._advanced))
+        lane = self._lanes[node]
         try:
-            async with asyncio.timeout(self._wait_s):
-                await lane.enter(size_bytes)
+            await lane.enter(size_bytes, self._wait_s)
         except TimeoutError:
             return PeerError(f"{node} has not taken the parts before this one in {self._wait_s:g} s")
         on_begun()

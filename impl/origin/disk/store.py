@@ -7,7 +7,6 @@ because the origin has it. But a replaced value must never come back, so the fil
 import asyncio
 from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -19,6 +18,7 @@ import structlog
 
 from impl.base.environment import Disk
 from impl.base.errors import NotReady
+from impl.base.threads import Threads
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Extent, Name, Usage
@@ -69,7 +69,7 @@ class CacheStore:
         self._extents = ExtentFiles(file.with_suffix(""), disk)
         self._free_bytes = free_bytes
         self._advanced = advanced
-        self._thread = ThreadPoolExecutor(1, "cache")
+        self._thread = Threads("cache")
         self._connection: apsw.Connection | None = None
         self._file: CacheFile | None = None
         self._is_used = self._has_more_to_free = self._is_closed = False
@@ -92,7 +92,7 @@ class CacheStore:
 
     def count_use(self, entry: Name) -> None:
         """Record for eviction that an entry of the index has been used."""
-        self._count_hits({entry: ITEM_MEMORY_BYTES})
+        self._count_hit(entry, ITEM_MEMORY_BYTES)
 
     async def has_pages(self, origin: str, key: str) -> bool:
         """Return whether any bytes of any version of a key are cached."""
@@ -104,13 +104,15 @@ class CacheStore:
         The range must consist of whole pages. Each returned piece is keyed by the name of its first byte, and may span
         several pages. If `is_hit` is true, eviction counts the read as a use of the pages.
         """
-        read = partial(CacheFile.read, name=name, stop=stop)
-        if stop - name.start <= self._advanced.cache_page_bytes:
-            found = await self._get_one(name, read)
+        if stop - name.start > self._advanced.cache_page_bytes:
+            found = await self._run(partial(CacheFile.read, name=name, stop=stop), {})
+        elif (page := self._recent.get(name)) is not None:
+            self._recent.move_to_end(name)
+            found = {name: page}
         else:
-            found = await self._run(read, {})
-        if is_hit:
-            self._count_hits({each: len(piece) for each, piece in found.items()})
+            found = await self._load_page(name, stop)
+        for each, piece in found.items() if is_hit else ():
+            self._count_hit(each, len(piece))
         return found
 
     def put(self, values: Mapping[Name, bytes]) -> Awaitable[object]:
@@ -230,13 +232,10 @@ class CacheStore:
             self._connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
         self._close_file()
 
-    async def _get_one(self, name: Name, load: Callable[[CacheFile], dict[Name, bytes]]) -> dict[Name, bytes]:
-        if name in self._recent:
-            self._recent.move_to_end(name)
-            return {name: self._recent[name]}
+    async def _load_page(self, name: Name, stop: int) -> dict[Name, bytes]:
         read = self._reading.setdefault(name, object())
         try:
-            found = await self._run(load, dict[Name, bytes]())
+            found = await self._run(partial(CacheFile.read, name=name, stop=stop), dict[Name, bytes]())
         finally:
             if is_current := self._reading.get(name) is read:
                 del self._reading[name]
@@ -244,9 +243,8 @@ class CacheStore:
             self._remember(name, found[name])
         return found
 
-    def _count_hits(self, sizes: Mapping[Name, int]) -> None:
-        for name, size_bytes in sizes.items():
-            self._hit_bytes[name] += size_bytes
+    def _count_hit(self, name: Name, size_bytes: int) -> None:
+        self._hit_bytes[name] += size_bytes
         if len(self._hit_bytes) >= UNRECORDED_HITS_MAX:
             self.put({})
 

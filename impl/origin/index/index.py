@@ -10,6 +10,7 @@ impl/protocol/cache.py explains the protocol, and `replica.py` has the other sid
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -123,22 +124,7 @@ class Index:
             with_body: Whether to include the body of a small object, if one of the replicas that are asked has it.
         """
         request, term = await self._begin(key.origin_id, [only(key.key)], freshness.max_age_s)
-
-        def decide(responses: Sequence[Found | None]) -> Found | None:
-            reports = [each for each in responses if each]
-            if not with_headers:
-                reports = [replace(each, description=replace(each.description, headers=None)) for each in reports]
-            else:
-                reports = [each for each in reports if each.description.is_complete]
-            for state in (each.description for each in reports if not each.description.presumed):
-                agreeing = [each for each in reports if each.description.implies(state)]
-                if len(agreeing) >= term.majority:
-                    return _found(state, agreeing)
-            presumed = presumed_by([each.description for each in reports], term.majority)
-            if presumed and freshness.may_be_stale and (presumed.is_complete or not with_headers):
-                return _found(presumed, [each for each in reports if each.description.content == presumed.content])
-            return None
-
+        decide = partial(_agreed_state, term.majority, freshness, with_headers)
         call = ReadEntry(key, term.number, freshness, with_body, request)
         found = await self._read(term, partition_of(key.origin_id, key.key), call, Found | None, decide)
         if found and self._trace.is_on:
@@ -286,6 +272,8 @@ class Index:
                 return page
 
     async def _begin(self, origin_id: str, keys: Sequence[KeyRange], max_age_s: float = 0) -> tuple[str, Term]:
+        if not self._trace.is_on:
+            return "", await self._terms.current()
         self._trace.emit(
             "Begin", origin_id, keys, request=(request := self._trace.new_id()), max_age_ms=age_ms(max_age_s)
         )
@@ -314,5 +302,26 @@ class Index:
         return None
 
 
+def _agreed_state(
+    majority: int, freshness: Freshness, with_headers: bool, responses: Sequence[Found | None]
+) -> Found | None:
+    """Return the state of a key on which a majority of the responses agree, or None (MayAnswer in Cache.tla)."""
+    if with_headers:
+        reports = [each for each in responses if each and each.description.is_complete]
+    else:
+        reports = [replace(each, description=replace(each.description, headers=None)) for each in responses if each]
+    for report in reports:
+        agreeing = [each for each in reports if each is report or each.description.implies(report.description)]
+        if len(agreeing) >= majority and not report.description.presumed:
+            return _found(report.description, agreeing)
+    presumed = presumed_by([each.description for each in reports], majority)
+    if presumed and freshness.may_be_stale and (presumed.is_complete or not with_headers):
+        return _found(presumed, [each for each in reports if each.description.content == presumed.content])
+    return None
+
+
 def _found(state: Description, agreeing: Sequence[Found]) -> Found:
-    return Found(state, next((each.body for each in agreeing if each.body), None), max(each.age_s for each in agreeing))
+    body, age_s = None, 0.0
+    for each in agreeing:
+        body, age_s = body or each.body or None, max(age_s, each.age_s)
+    return Found(state, body, age_s)

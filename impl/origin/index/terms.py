@@ -6,12 +6,12 @@ the index. A term therefore lasts until the cluster's members change, and does n
 """
 
 import asyncio
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from impl.base.errors import NotReady, OutcomeUnknown
-from impl.base.model import CONTROL_START
+from impl.base.model import CONTROL_START, Head, ReplicaSet
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter, inline
 from impl.protocol.cache import Term
@@ -22,6 +22,14 @@ _NO_TERM: Final = Term(0, ())
 _decode: Final = msgspec.msgpack.Decoder(tuple[str, ...]).decode
 
 
+class _Checked(NamedTuple):
+    """A term, with the head that defines it and the replica set with which it was last found to agree."""
+
+    head: Head | None
+    group: ReplicaSet | None
+    term: Term
+
+
 class Terms:
     """The register of the index's current term. Methods raise NoQuorum, DiskFull or NotReady if it is unavailable."""
 
@@ -29,11 +37,17 @@ class Terms:
         self._topology = context.topology
         self._registers = registers
         self._changing = asyncio.Lock()
+        self._checked = _Checked(None, None, _NO_TERM)
 
     async def current(self) -> Term:
         """Return the current term, after beginning a new one if its replicas are not the right nodes."""
-        term = await self._read()
-        return term if term.replicas == self._wanted() else await self.end(term)
+        head, (_, group) = await self._registers.head(PATH), self._topology.locate(PATH)
+        if head is self._checked.head and group is self._checked.group:
+            return self._checked.term
+        if (term := _term_in(head)).replicas != self._wanted():
+            return await self.end(term)
+        self._checked = _Checked(head, group, term)
+        return term
 
     async def end(self, term: Term) -> Term:
         """End a term, which invalidates all entries of all origins, and return a later term."""
@@ -51,5 +65,8 @@ class Terms:
         return tuple(sorted(self._topology.locate(PATH)[1].source.nodes))
 
     async def _read(self) -> Term:
-        head = await self._registers.head(PATH)
-        return _NO_TERM if head is None or head.body is None else Term(head.generation, _decode(head.body))
+        return _term_in(await self._registers.head(PATH))
+
+
+def _term_in(head: Head | None) -> Term:
+    return _NO_TERM if head is None or head.body is None else Term(head.generation, _decode(head.body))

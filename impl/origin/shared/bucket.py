@@ -9,10 +9,10 @@ import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, aclosing, suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from impl.base.errors import (
@@ -44,8 +44,7 @@ _ABOUT_OBJECT: Final = (404, 405, 409, 412, 416)
 """The HTTP error statuses that reveal something about a key's state. A read of a delete marker gets 405."""
 
 
-@dataclass(frozen=True)
-class SharedBucket:
+class SharedBucket(msgspec.Struct, frozen=True):
     """A request's access to a bucket in shared mode: reads use the cache, and writes go to the origin first.
 
     Each method may raise OriginError. It may also raise NoQuorum, DiskFull or NotReady if the index is unavailable.
@@ -57,11 +56,8 @@ class SharedBucket:
     index: Index
     lookups: Lookups
     pages: Pages
-
-    @property
-    def traffic(self) -> Traffic:
-        """This node's counters of reads, misses and origin requests for the bucket."""
-        return self.origins.link(self.name).traffic
+    traffic: Traffic
+    """This node's counters of reads, misses and origin requests for the bucket."""
 
     async def call(self, request: OriginRequest) -> tuple[OriginResponse, bytes]:
         """Send a request that changes no object to the origin, and return the response and its whole body.
@@ -104,7 +100,7 @@ class SharedBucket:
         call = Lookup(self._key(key), self._ages(max_age_s), wanted, needs_checksum)
         try:
             found = await self.lookups.lookup(call)
-            if await self._may_be_hidden(key, found.description):
+            if found.description.etag is None and await self._may_be_hidden(key, found.description):
                 found = await self.lookups.lookup(replace(call, ages=MaxAges(0, call.ages.outage_s)))
                 if found.status == "stale" and found.age_s < call.ages.ttl_s:  # it had only exceeded the age of 0
                     found = replace(found, status="hit")
@@ -268,11 +264,11 @@ class SharedBucket:
         return observation_of(key, state) if state else Observation.of_keys({key: None})
 
     async def _may_be_hidden(self, key: str, description: Description) -> bool:
-        """Return whether a key is absent only according to a list that may have omitted it.
+        """Return whether an absent key is so only according to a list that may have omitted it.
 
         A store that keeps keys as files, such as MinIO, does not list `a/b` if `a` is an object too.
         """
-        if self.origin.merges_slashes and description.etag is None and description.headers is None:
+        if self.origin.merges_slashes and description.headers is None:
             if key.count("/") > SEARCHED_FOLDERS_MAX:
                 return True
             while key := key.rpartition("/")[0]:

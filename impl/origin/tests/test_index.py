@@ -68,11 +68,10 @@ def listed(objects: Mapping[str, Description], query: PageQuery) -> Page:
 
 
 class Replica(IndexReplica):
-    def __init__(self, file: Path, limit_bytes: int = GIB) -> None:
+    def __init__(self, file: Path, limit_bytes: int = GIB, step_keys: int = 256) -> None:
         self.store = CacheStore(file, RealDisk(), limit_bytes, lambda: GIB, ADVANCED_DEFAULTS)
-        super().__init__(
-            self.store, IndexTrace(SharedTrace(), RealRandom()), RealClock(), RealRandom(), ADVANCED_DEFAULTS
-        )
+        advanced = replace(ADVANCED_DEFAULTS, job_page_rows=step_keys)
+        super().__init__(self.store, IndexTrace(SharedTrace(), RealRandom()), RealClock(), RealRandom(), advanced)
 
     async def noted(self, seen: Observation) -> Publish:
         return Publish("origin", await self.note(TakeNote("origin", [], 1, "")), seen, "")
@@ -102,7 +101,7 @@ class Cluster:
 
     def __init__(self, home: Path, rng: random.Random) -> None:
         self.rng = rng
-        self.replicas = [Replica(home / f"{number}.db") for number in range(3)]
+        self.replicas = [Replica(home / f"{step_keys}.db", step_keys=step_keys) for step_keys in (1, 3, 256)]
         self.versions = {key: [ABSENT] for key in KEYS}
         self.shown = dict.fromkeys(KEYS, 0)
         self.in_flight: list[tuple[list[Publish], dict[str, int]]] = []
@@ -160,6 +159,20 @@ def test_a_majority_shows_nothing_outdated_and_after_one_list_everything(tmp_pat
             await each.store.close()
 
     asyncio.run(run(Cluster(tmp_path, random.Random(seed)), random.Random(f"steps {seed}")))
+
+
+def test_a_read_does_not_wait_until_a_whole_page_has_entered_the_index(replica: Replica) -> None:
+    async def run() -> None:
+        objects = {f"{number:04}": Description("etag") for number in range(1000)}
+        publishing = asyncio.create_task(
+            replica.publish(await replica.noted(listed(objects, EVERYTHING).observation(EVERYTHING)))
+        )
+        await asyncio.sleep(0)
+        assert await replica.state("0999") is None
+        await publishing
+        assert await replica.state("0999") == objects["0999"]
+
+    asyncio.run(run())
 
 
 @pytest.mark.parametrize("limit_bytes", [1, MIB])
@@ -435,7 +448,7 @@ def test_an_overtaken_list_is_not_compared_with_each_change_for_each_folder(repl
 def test_a_deep_key_that_a_list_may_hide_costs_one_more_lookup(depth: int, reads: tuple[int, int]) -> None:
     get, lookup = AsyncMock(return_value=Found(ABSENT)), AsyncMock(return_value=Found(ABSENT))
     origin = Origin("id", Location("bucket", "", "http://store"), merges_slashes=True)
-    bucket = SharedBucket("bucket", origin, Mock(), Mock(get=get), Mock(lookup=lookup), Mock())
+    bucket = SharedBucket("bucket", origin, Mock(), Mock(get=get), Mock(lookup=lookup), Mock(), Mock())
     asyncio.run(bucket.lookup("a/" * depth + "x", None))
     assert (get.await_count, lookup.await_count) == reads
 
@@ -444,5 +457,5 @@ def test_a_deep_key_that_a_list_may_hide_costs_one_more_lookup(depth: int, reads
 def test_a_key_that_a_list_may_hide_is_stale_only_after_the_ttl(age_s: float, status: str) -> None:
     lookup = AsyncMock(side_effect=[Found(ABSENT), Found(ABSENT, age_s=age_s, status="stale")])  # the origin is slow
     origin = Origin("id", Location("bucket", "", "http://store"), ttl_s=60, merges_slashes=True)
-    bucket = SharedBucket("bucket", origin, Mock(), Mock(), Mock(lookup=lookup), Mock())
+    bucket = SharedBucket("bucket", origin, Mock(), Mock(), Mock(lookup=lookup), Mock(), Mock())
     assert asyncio.run(bucket.lookup("a/" * 50 + "x", None)).status == status

@@ -1,6 +1,6 @@
 """Operations that write, read or copy one object."""
 
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 import msgspec
@@ -473,6 +473,7 @@ def _checksum_of_part(call: S3Call, head: Head) -> HeaderPairs:
     return metadata.of_checksum(upload_checksums.parts_in(head.attributes).get(int(call.arguments["partNumber"])))
 
 
+@lru_cache(maxsize=1024)
 def titled(name: str) -> str:
     """Return a header name in its usual capitalization, such as `Content-Encoding`. `x-amz-*` names are unchanged."""
     return name if name.startswith("x-amz-") else "ETag" if name == "etag" else name.title()

@@ -38,7 +38,8 @@ async def serve(operation: str, call: S3Call) -> Response:
         AccessControlListNotSupported: A write asks for an ACL that grants access to others.
         NotImplementedByS3: A write has a condition that the origin might ignore.
     """
-    origin = shared_bucket(call).origin
+    origin = call.found.origin
+    assert origin is not None
     if call.target.key is not None:
         cached.check_key(origin, call.key)
     for names in (sse.CUSTOMER, sse.SOURCE):

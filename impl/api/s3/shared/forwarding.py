@@ -47,15 +47,18 @@ def query_of(call: S3Call, sub_resource: str = "") -> dict[str, str]:
         InvalidArgument: An id or a part number is invalid or missing, so that the origin might take the request for
             another operation.
     """
-    honoured = (name for name in call.arguments if f"?{name}" in call.inputs.honoured)
-    query = {name: call.arguments[name] for name in honoured if not name.startswith("response-")}
+    query = {sub_resource: ""} if sub_resource else {}
+    for name, value in call.arguments.items():
+        if f"?{name}" in call.inputs.honoured and not name.startswith("response-"):
+            query[name] = value
     for name in ("uploadId", "versionId"):
-        check_id(name, query.get(name))
+        if name in query:
+            check_id(name, query[name])
     if "partNumber" in query:
         number_argument(call, "partNumber", 1, PARTS_MAX)
     elif "uploadId" in query and call.request.method == "PUT":
         raise InvalidArgument("This operation needs a partNumber.", ArgumentName="partNumber")
-    return ({sub_resource: ""} if sub_resource else {}) | query
+    return query
 
 
 def headers_of(call: S3Call) -> dict[str, str]:
