@@ -71,6 +71,8 @@ class Arrival(msgspec.Struct):
     has_missed: bool = False
     """Whether the request has had to wait for an origin."""
     on_miss: tuple[Callable[[], None], ...] = ()
+    copy_source: str = ""
+    """The path of the object that the request copies, or "" if it is not a copy."""
 
 
 ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)
@@ -80,6 +82,18 @@ def current_read() -> Arrival | None:
     """Return the current request's `Arrival` if it is an unanswered GET or HEAD, and otherwise None."""
     arrival = ARRIVAL.get()
     return arrival if arrival and arrival.at_ms and arrival.method in ("GET", "HEAD") else None
+
+
+def note_copy_source(path: str) -> None:
+    """Record that the current request reads the object at this path in order to copy it."""
+    if (arrival := ARRIVAL.get()) is not None:
+        arrival.copy_source = path
+
+
+def is_copy_source(path: str) -> bool:
+    """Return whether the current request is an unanswered copy of the object at this path."""
+    arrival = ARRIVAL.get()
+    return arrival is not None and bool(arrival.at_ms) and arrival.copy_source == path
 
 
 def requested_max_age_s() -> int | None:

@@ -154,3 +154,22 @@ def test_a_write_destroys_no_unread_object_that_has_appeared_since_attaching(
     assert {key for key in objects if bucket.origin.get(key) == THEIRS} == unread
     nodes.json("origin", "keep-ours", f"{bucket.name}/put-unread")
     assert bucket.origin.get("put-unread") == OURS
+
+
+def test_an_unread_foreign_object_can_be_copied_onto_itself(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", THEIRS)
+    source = f"{bucket.name}/k"
+    bucket.clients[0].copy_object(Key="k", CopySource=source, MetadataDirective="REPLACE", Metadata={"a": "b"})
+    assert (bucket.origin.get("k"), bucket.origin.head_object(Key="k")["Metadata"]["a"]) == (THEIRS, "b")
+
+
+def test_a_copy_counts_as_a_read_of_its_source_but_not_of_its_destination(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.admin("PUT quota", objects_max=100)  # A quota makes the copy look up its destination too.
+    bucket.origin.put("source", OURS)
+    bucket.origin.put("destination", THEIRS)
+    with pytest.raises(ClientError, match="OriginConflict"):
+        bucket.clients[0].copy_object(Key="destination", CopySource=f"{bucket.name}/source")
+    bucket.clients[0].put("source", b"next")
+    assert (bucket.origin.get("source"), bucket.origin.get("destination")) == (b"next", THEIRS)

@@ -71,15 +71,6 @@ def test_a_cached_list_has_the_checksum_algorithm_of_an_object_that_was_read_by_
     assert listed.get("ChecksumAlgorithm") == ["SHA1"]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Copying a foreign object onto itself can be a conflict")
-def test_an_unread_foreign_object_can_be_copied_onto_itself(nodes: Nodes, moto: Moto) -> None:
-    bucket = attached(nodes, moto, mode="write_through")
-    bucket.origin.put("k", b"theirs")
-    path = f"/{bucket.name}/k"
-    reply = nodes.request(f"PUT {path}", b"", x_amz_copy_source=path, x_amz_metadata_directive="REPLACE")
-    assert reply.status == 200, reply
-
-
 def attach_exclusively(bucket: Attached) -> None:
     expect("the status of attaching", bucket.ask("PUT origin", **bucket.settings(), mode="write_through").status, 200)
 

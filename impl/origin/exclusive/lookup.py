@@ -6,7 +6,7 @@ lifetime. So a response is still true if, less than that after the request began
 An absence that the index shows (known.py) counts like a response.
 
 A plain PUT looks nothing up: its shipment finds out what it replaces. A foreign object is admitted (Tiering.tla) only
-by a client's read, or by a change that refers to it. Any other lookup, as for a quota, imports it as unread.
+by a client's read or copy, or by a change that refers to it. Any other lookup, as for a quota, imports it as unread.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from impl.base.model import (
     with_attribute,
 )
 from impl.base.request_scope import unless_client_leaves
-from impl.base.requester import current_read, note_miss
+from impl.base.requester import current_read, is_copy_source, note_miss
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
@@ -130,7 +130,7 @@ class Lookup:
         read, body_bytes = current_read(), 0
         if read is not None and read.method == "GET":
             body_bytes = FIRST_BYTES if read.reads_all else INLINE_BODY_BYTES_MAX
-        return (await self._find(path, body_bytes=body_bytes, admits=read is not None))[0]
+        return (await self._find(path, body_bytes=body_bytes, admits=read is not None or is_copy_source(path)))[0]
 
     async def with_first_pages(self, path: str) -> float:
         """Look a path up at its origin for another node's client, and cache the first pages of its body.

@@ -21,6 +21,7 @@ from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
 from impl.base.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
+from impl.base.requester import note_copy_source
 from impl.base.s3_errors import (
     InvalidArgument,
     InvalidPartNumber,
@@ -253,6 +254,7 @@ async def source_of(call: S3Call) -> tuple[CopySource, Content]:
         return source, content
     version = None if source.version_id is None else versions.read(source.version_id)
     path = object_path(source.bucket, source.key)
+    note_copy_source(path)
     try:
         found = await call.find(path, version)
         head = versions.named(call.found, source.key, found, version)
