@@ -81,6 +81,24 @@ def test_a_cached_list_keeps_the_checksum_algorithms_that_the_origin_has_shown(n
     assert moto.seen == []
 
 
+@pytest.mark.parametrize("checksum", [{"ChecksumAlgorithm": "SHA1"}, {}], ids=["sha1", "default"])
+def test_a_list_asks_the_origin_once_for_the_checksum_algorithm_of_an_object_that_was_only_read_by_range(
+    nodes: Nodes, moto: Moto, checksum: dict[str, str]
+) -> None:
+    def algorithms(client: BucketClient) -> list[object]:
+        return [each.get("ChecksumAlgorithm") for each in client.list_objects_v2()["Contents"]]
+
+    bucket = attached(nodes, moto)
+    bucket.clients[0].listed()
+    bucket.origin.put("k", bytes(1_000_000), **checksum)
+    expected = algorithms(bucket.origin)
+    assert expected == [["SHA1"]] or not checksum
+    for requests in (1, 0):
+        nodes.request(f"GET /{bucket.name}/k", range="bytes=0-0", cache_control="no-cache")
+        moto.reset()
+        assert (algorithms(bucket.clients[0]), len(moto.seen)) == (expected, requests)
+
+
 @pytest.mark.gate
 def test_a_list_renews_unchanged_objects_and_reveals_the_others(nodes: Nodes, moto: Moto) -> None:
     bucket = filled(nodes, moto)

@@ -15,7 +15,7 @@ from impl.origin.tests.test_trouble import DENIED, OK, Store
 from integration.origin.real_stores import attach, filled, running_store
 from integration.simulation.scripted import simulated
 from integration.support import moto_server
-from integration.support.attached import Attached, attached, unattached
+from integration.support.attached import Attached, unattached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
@@ -59,16 +59,6 @@ def test_a_deleted_object_does_not_appear_at_the_origin_after_a_flush(tmp_path: 
         return list(site.archived())
 
     assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)) == ["kept"]
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A cached list can lack an object's checksum algorithm")
-def test_a_cached_list_has_the_checksum_algorithm_of_an_object_that_was_read_by_range(nodes: Nodes, moto: Moto) -> None:
-    bucket = attached(nodes, moto)
-    bucket.clients[0].listed()
-    bucket.origin.put("k", bytes(1_000_000), ChecksumAlgorithm="SHA1")
-    nodes.request(f"GET /{bucket.name}/k", range="bytes=0-0", cache_control="no-cache")
-    (listed,) = bucket.clients[0].list_objects_v2()["Contents"]
-    assert listed.get("ChecksumAlgorithm") == ["SHA1"]
 
 
 def attach_exclusively(bucket: Attached) -> None:

@@ -5,7 +5,7 @@ that began after the reader arrived. If one is already running, the reader waits
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Hashable
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -21,8 +21,18 @@ from impl.origin.connections import Origins
 from impl.origin.index.index import Exchange, Index, Purpose
 from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Key, Lookup, MaxAges, Refresh, Wanted
 from impl.origin.shared.lists import list_page
-from impl.origin.shared.misses import Misses, observation_of
-from impl.protocol.cache import ANY_AGE, Freshness, Observation, Page, PageQuery, Presumed, Suspicion, partition_of
+from impl.origin.shared.misses import CHECKSUM_UNKNOWN, Misses, observation_of
+from impl.protocol.cache import (
+    ANY_AGE,
+    Description,
+    Freshness,
+    Observation,
+    Page,
+    PageQuery,
+    Presumed,
+    Suspicion,
+    partition_of,
+)
 from impl.protocol.key_ranges import only
 
 STALE_AFTER_S: Final = 2.0
@@ -127,9 +137,14 @@ class Lookups:
         return None if lacks_checksum and freshness.suspicion is Suspicion.NONE else found
 
     async def _known_page(self, prefix: Key, query: PageQuery, freshness: Freshness) -> Page | None:
-        """Read a page from the index. Except in an outage, wait for the exact times of objects that were just put."""
+        """Read a page from the index. Except in an outage, wait for the exact times of objects that were just put.
+
+        Likewise except in an outage, a page is a miss if the index does not know an object's kind of checksum.
+        """
         if (page := await self._index.page(prefix.origin_id, query, freshness)) is None or freshness.may_be_stale:
             return page
+        if _lacks_checksums(page.objects.values()):
+            return None
         keys = [key for key, each in page.objects.items() if each.presumed is Presumed.TIME_AND_HEADERS]
         if not keys or len(keys) > PRESUMED_MAX:
             return None if keys else page
@@ -139,7 +154,7 @@ class Lookups:
                 *(self.lookup(Lookup(replace(prefix, key=key), ages, None, False)) for key in keys)
             )
             exact = {key: each.description for key, each in zip(keys, found, strict=True)}
-            if all(each.etag for each in exact.values()):
+            if all(each.etag for each in exact.values()) and not _lacks_checksums(exact.values()):
                 return replace(page, objects=page.objects | exact)
         return None
 
@@ -230,3 +245,7 @@ async def _ask(question: _Question[T]) -> T:
     """Ask the origin, unless another miss has filled the index since the coordinator read it."""
     known = await question.ask_index(Freshness(question.ages.ttl_s)) if question.ages.ttl_s else None
     return known or await question.ask_origin()
+
+
+def _lacks_checksums(objects: Iterable[Description]) -> bool:
+    return any(CHECKSUM_UNKNOWN in each.labels for each in objects)

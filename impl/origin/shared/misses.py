@@ -23,6 +23,8 @@ from impl.protocol.cache import Description, Headers, Observation, Presumed
 
 ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024
 """The maximum total size of the bodies that misses receive at once. Beyond it, readers fetch their pages in turn."""
+CHECKSUM_UNKNOWN: Final = "checksum-unknown=\n"
+"""The label of an object that only the response to a range request has shown. A list or a HEAD replaces the labels."""
 _OF_OBJECTS: Final = (
     *("cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"),
     *("last-modified", "x-amz-meta-", "x-amz-version-id", "x-amz-delete-marker", "x-amz-storage-class"),
@@ -178,4 +180,5 @@ def _described(response: OriginResponse) -> Description:
         headers = tuple(pair for pair in headers if not pair[0].startswith(CHECKSUM_START))
     is_partial = response.status == 206 and not any(name.startswith(CHECKSUM_START) for name, _ in headers)
     at_ms = modified_ms(response.headers.get("last-modified", ""))
-    return Description(response.etag, size_bytes, at_ms, listed_labels(headers), tuple(sorted(headers)), is_partial)
+    labels = listed_labels(headers) + (CHECKSUM_UNKNOWN if is_partial else "")
+    return Description(response.etag, size_bytes, at_ms, labels, tuple(sorted(headers)), is_partial)

@@ -103,9 +103,9 @@ def list_objects(request: Request) -> Any:
         checksum = objects[entry["Key"]][0].checksum
         if entry["Key"] in ambiguous:  # Several of its states have this ETag.
             entry |= dict.fromkeys(("LastModified", "StorageClass", "ChecksumAlgorithm", "ChecksumType"), ANY)
-        elif checksum and not (entry["ChecksumType"] and _revalidates(request, origin)):
-            # The cache lists the kind of checksum that it has seen. The origin omits it from the response to a range
-            # request, and from the list of an encrypted object, but shows it in the response to a HEAD.
+        elif checksum and not entry["ChecksumType"]:
+            # The cache lists the kind of checksum that it has seen. The origin omits it from the list of an encrypted
+            # object, but shows it in the response to a HEAD.
             entry["ChecksumAlgorithm"] = OneOf((None, [checksum.algorithm]))
             entry["ChecksumType"] = OneOf((None, checksum.type))
     return page
