@@ -2,14 +2,11 @@
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from impl.base.errors import Fenced
 from impl.origin.bucket import labels
-from impl.origin.bucket.fence import read_fence
 from impl.origin.client.link import SILENT_AFTER_S
 from impl.origin.tests.test_trouble import DENIED, OK, Store
 from integration.origin.real_stores import attach, filled, running_store
@@ -110,25 +107,6 @@ def test_a_replaced_site_acknowledges_no_write_while_its_origin_is_only_slow(tmp
         return (await site.client.must((201, 409), "PUT", "never-shipped", b"x")).status
 
     assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)) == 409
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A site can write to an origin that it has released")
-def test_no_lease_outlasts_the_detachment_of_its_origin(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> bool:
-        await site.operator.reconfigure({"recovery": {"enabled": True}})
-        await site.operator.attach("edge", "s3://cloud/own/", mode="write_through")
-        await site.put("edge/k", size_bytes=1)
-        node = site.cluster.sim_node("n1")
-        (tier,) = await node.run(node.server.checkpoints.publisher.writable()) or []  # as background work holds it
-        await site.operator.detach("edge")
-        await asyncio.sleep(1)
-        fence, _ = await node.run(read_fence(tier.origin_bucket, tier.prefix)) or (None, None)
-        expect("the state of the fence", fence and fence.state, "released")
-        with suppress(Fenced):
-            await node.run(tier.origin_bucket.put("own/late", b"x"))
-        return "own/late" in site.origin.objects()
-
-    assert not simulated(script, tmp_path, ONE)
 
 
 @pytest.mark.xfail(

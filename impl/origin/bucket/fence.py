@@ -1,7 +1,8 @@
 """The fence of an exclusive origin: an object that names the one site which may write there. Spec: Fence.tla.
 
 A site is one cluster's disks; `amberio recover` makes a new site of the same lineage, with a higher epoch. A node
-writes only under a lease, which is a recent read of the fence. So an idle node sends nothing.
+writes only under a lease, which is a recent read of the fence. So an idle node sends nothing. Nobody waits before
+claiming a released fence, so a lease serves further writes only for as long as its bucket uses the origin.
 
 A write-back needs no lease to be acknowledged. To keep a replaced site from acknowledging writes that it can never
 ship, a node *inspects* the fence after its start, and records on its disks whether the fence has refused it.
@@ -178,6 +179,7 @@ class OriginFence:
         is_recovered: bool = False,
         may_claim: bool = False,
         inspection: Inspection | None = None,
+        is_in_use: Callable[[], Awaitable[bool]] | None = None,
         tracer: Tracer,
         traced_as: str = "",
     ) -> None:
@@ -191,6 +193,8 @@ class OriginFence:
             may_claim: Whether a released origin may be claimed. It must be false for a node that may merely have missed
                 the detachment.
             inspection: The settings for `inspect`, or None if the fence is never inspected.
+            is_in_use: Returns whether the origin's bucket is known to still use it, so that the fence cannot have been
+                released. It raises nothing. None is for an origin that is never released.
             traced_as: The name of the behaviour to which the trace events belong. The default is the fence's key.
         """
         key, disk = prefix + FENCE_KEY, inspection.disk if inspection else ""
@@ -203,6 +207,7 @@ class OriginFence:
         self._lease_s = lease_s
         self.is_recovered = is_recovered
         self._may_claim = may_claim
+        self._is_in_use = is_in_use
         self._until_s = self._until_ms = -math.inf
         self._renewal: asyncio.Task[None] | None = None
         self.refusal = ""
@@ -286,10 +291,13 @@ class OriginFence:
     async def guard(self, is_write: bool) -> None:
         """Wait until a request may be sent to the origin. This is the `Guard` for `OriginBucket.guarded`.
 
-        A write needs a lease, and raises the errors of `hold`. A read waits only at a recovered site, for as long as
+        A write needs a lease, and raises the errors of `hold`. Once the bucket has left the origin, each write needs a
+        new lease, because the fence may be released at any time. A read waits only at a recovered site, for as long as
         the former site may still write.
         """
         if is_write:
+            if self._identify and self._is_in_use and not await self._is_in_use():
+                self._until_s = min(self._until_s, self._clock.monotonic_s())
             needed_s = self.trace.now_s()
             await self.hold()
             self.trace.use_lease(events.SendWrite, needed_s)

@@ -12,7 +12,7 @@ import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final
 
 import msgspec
@@ -335,6 +335,12 @@ class Resolver:
         has_log = self._context.settings.external_log is not None
         return [tier for tier in self.tiers() if tier.bucket or has_log or tier.origin.modes != {"none"}]
 
+    async def _is_in_use(self, bucket: str, origin_id: str) -> bool:
+        """Return whether a bucket uses an origin now, or False if the bucket cannot be read."""
+        with suppress(AmberioError):
+            return origin_id in (await self.route(f"{bucket}/")).in_use
+        return False
+
     def _route_of(self, bucket: str, origin: Origin) -> Route:
         if origin.is_transferred:
             return self._route_of(bucket, after) if (after := origin.after_transfer) else self.default_route
@@ -366,6 +372,7 @@ class Resolver:
             may_claim=not bucket,
             writes=not origin.is_read_only,
             inspection=self.site.inspection(current),
+            is_in_use=partial(self._is_in_use, bucket, origin.id) if bucket else None,
         )
         guarded, is_cache = unguarded.guarded(fence.guard), context.settings.shipping.is_cache(origin.id)
         link = self._origins.link(bucket or ALL_BUCKETS)

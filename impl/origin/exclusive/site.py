@@ -1,7 +1,7 @@
 """This site's identity, which its fences name, how far its recovery is, and the key that signs its labels."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import msgspec
@@ -55,6 +55,7 @@ class SiteRegister:
         may_claim: bool = False,
         writes: bool = True,
         inspection: Inspection | None = None,
+        is_in_use: Callable[[], Awaitable[bool]] | None = None,
     ) -> OriginFence:
         """Return a new `OriginFence` with which this site gets the right to write below a prefix of an origin.
 
@@ -71,6 +72,7 @@ class SiteRegister:
             is_recovered=self._epoch > 0,
             may_claim=may_claim,
             inspection=inspection,
+            is_in_use=is_in_use,
             tracer=self._context.tracer,
         )
 

@@ -79,8 +79,8 @@ RefusalIsRecorded ==
         Of(p).verdict = "refused" /\ (ENABLED ReadFence(p, Missing)) /\ (ENABLED InspectFence(p, Missing)) =>
             p.disk \in remembered \/ Of(p).unrecorded = "failed"
 
-(* A site with one process sends no write after its release. Further processes would keep their *)
-(* leases: see "A site can write to an origin that it has released" in docs/known-issues.md.    *)
+(* A site with one process sends no write after its release. Further processes give up their    *)
+(* leases when the bucket leaves the origin (`OriginFence.guard`), which is not modelled.       *)
 ReleaserSendsNothing ==
     \A p \in Process : ~IsAttached /\ fence.owner = SiteOf(p) /\ p.cluster \notin Doubled => ~ENABLED SendWrite(p)
 
