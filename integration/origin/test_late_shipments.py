@@ -4,15 +4,23 @@ A node whose connection to the origin hangs holds back a request. Another node d
 the origin, and forgets it. If the first node then sent its request, the object would stay in the origin for ever.
 """
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
+from impl.base.errors import ChecksumMismatch
+from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.checking import check_traces
+from tracegen.amberio.cluster.scripting import BrokenPromise, until
 from tracegen.amberio.scenarios.operations import Listed
 from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
+from tracegen.amberio.targets.incidents.origin import ONE
+from tracegen.amberio.targets.incidents.site import IncidentSite
 from tracegen.amberio.targets.simulator import simulate
+from tracegen.core.cluster import RouteFaults
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 
@@ -46,3 +54,46 @@ def test_a_stalled_shipment_is_not_sent_after_its_request_lifetime(
     report = simulate(scenario, seed, RunPaths(tmp_path / "run"))
     assert report.problems == []
     assert check_traces(tmp_path / "run").anomalies == []
+
+
+WRITE_BACK = OriginShape("s3", "write_back", request_lifetime_s=900)
+
+
+def test_shipping_on_demand_repairs_an_object_that_a_late_request_replaces_before_it_is_read_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def script(site: IncidentSite) -> list[bytes]:
+        async def verify_after_the_late_request(path: str, generation: int) -> bool:
+            while site.origin.late:  # noqa: ASYNC110 - the simulated origin has no event for this
+                await asyncio.sleep(0.1)
+            found.append(site.archived()[path][1])
+            return await verify(path, generation)
+
+        await site.client.must(201, "PUT", "k", b"A")
+        await until("A is shipped", site.archived)
+        site.origin.route("n1").faults = RouteFaults(late=1.0, late_s=20.0)
+        await site.client.must(201, "PUT", "k", b"B")
+        await until("B is on its way", lambda: site.origin.late)
+        await site.cluster.kill("n1")
+        site.origin.route("n1").faults = RouteFaults()
+        await site.operator.launch("n1")
+        await site.client.must(201, "PUT", "k", b"A")
+        found: list[bytes] = []
+        restorer = site.cluster.sim_node("n1").server.tiering.restorer
+        verify = restorer.verify
+        monkeypatch.setattr(restorer, "verify", verify_after_the_late_request)
+        await site.operator.call("admin:ShipToOrigin", path="k")
+        return found
+
+    assert simulated(script, tmp_path, ONE, WRITE_BACK) == [b"B", b"A"]
+
+
+def test_shipping_on_demand_reports_a_copy_that_stays_damaged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def script(site: IncidentSite) -> None:
+        await site.put("k", size_bytes=1)
+        restorer = site.cluster.sim_node("n1").server.tiering.restorer
+        monkeypatch.setattr(restorer, "verify", AsyncMock(side_effect=ChecksumMismatch("other bytes")))
+        with pytest.raises(BrokenPromise, match="500 DataCorrupted"):
+            await site.operator.call("admin:ShipToOrigin", path="k")
+
+    simulated(script, tmp_path, ONE, WRITE_BACK)

@@ -13,7 +13,7 @@ from msgspec.structs import asdict, replace
 from impl.api.admin.endpoints import endpoint
 from impl.api.http import arguments
 from impl.api.http.exchange import Request
-from impl.base.errors import InvalidArgument, NeverWritten
+from impl.base.errors import ChecksumMismatch, InvalidArgument, NeverWritten
 from impl.base.model import version_path
 from impl.base.units import duration
 from impl.node.versions.reading import versions_of
@@ -31,6 +31,11 @@ from impl.services.rules.bucket import START
 
 REFUSED_MAX: Final = 100
 """The maximum number of refused paths that one `ShippingStatus` lists. Its field `quarantined` counts them all."""
+RESHIPMENTS_MAX: Final = 2
+"""The number of times that `ShipToOrigin` ships an object again if other bytes come back, before it reports damage.
+
+A late request can replace an object between its shipment and the read, and another shipment repairs that.
+"""
 
 Decision = Literal["retry", "drop", "keep-ours", "take-theirs"]
 
@@ -376,9 +381,10 @@ class OriginsAdmin:
         """Send all versions of an object to its origin now, whatever the mode, and read the current one back."""
         if self._node.is_logged(path := _checked_path(params)):
             raise InvalidArgument(f"{path[:200]!r} is shipped with its log; see `amberio log status`")
-        shipped = await self._ship(path)
-        await self._shipping.verify(path, shipped.generation)
-        return shipped
+        for _ in range(RESHIPMENTS_MAX):
+            with suppress(ChecksumMismatch):
+                return await self._ship_and_verify(path)
+        return await self._ship_and_verify(path)
 
     @endpoint("POST", "/origins/restore", "RestoreFromOrigin")
     async def restore(self, params: OfPath) -> RestoredResponse:
@@ -415,6 +421,11 @@ class OriginsAdmin:
         if bucket == ALL_BUCKETS and self._default is not None:
             return "", self._default
         return bucket, (await self._attachments.get(bucket))[1]
+
+    async def _ship_and_verify(self, path: str) -> ShippedResponse:
+        shipped = await self._ship(path)
+        await self._shipping.verify(path, shipped.generation)
+        return shipped
 
     async def _ship(self, path: str) -> ShippedResponse:
         generation, target = await self._shipping.ship_now(path)
