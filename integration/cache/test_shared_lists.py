@@ -218,3 +218,16 @@ def test_a_cached_list_shows_the_status_of_a_restore_to_clients_that_ask(nodes: 
     (asked,) = client.list_objects_v2(OptionalObjectAttributes=["RestoreStatus"])["Contents"]
     assert asked["RestoreStatus"] == {"IsRestoreInProgress": False, "RestoreExpiryDate": expiry}
     assert "RestoreStatus" not in client.list_objects_v2()["Contents"][0]
+
+
+@pytest.mark.parametrize("prefix", ["", "site/"])
+def test_reserved_keys_make_no_common_prefix_in_a_list_of_versions(nodes: Nodes, moto: Moto, prefix: str) -> None:
+    def common_prefixes() -> list[str]:
+        return [each["Prefix"] for each in bucket.clients[0].list_object_versions(Delimiter="b")["CommonPrefixes"]]
+
+    bucket = attached(nodes, moto, prefix)
+    bucket.origin.put(f"{prefix}.amberio/left")
+    bucket.origin.put(f"{prefix}ab")
+    assert common_prefixes() == ["ab"]
+    bucket.origin.put(f"{prefix}.ambient/shown")
+    assert common_prefixes() == [".amb", "ab"]

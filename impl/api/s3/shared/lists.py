@@ -1,5 +1,6 @@
 """The listings of a shared bucket. Objects are listed through the cache, and versions and uploads at the origin."""
 
+from contextlib import suppress
 from functools import partial
 from typing import Final
 from urllib.parse import quote
@@ -12,6 +13,7 @@ from impl.api.s3 import cached, listing
 from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.object.lists import Keys, wants_restore_status
 from impl.api.s3.shared.forwarding import query_of, rendered
+from impl.base.errors import OriginRefused
 from impl.base.request_scope import parsed
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import Summary
@@ -69,12 +71,41 @@ async def versions(call: S3Call) -> Response:
     document = await _from_origin(call, "versions")
     seen, is_reliable = await parsed(document, partial(_current_objects, call, shared.origin))
     await shared.publish(exchange if is_reliable else exchange.distrusted(), seen)
-    return xml_response(await parsed(document, partial(_translated, call)))
+    return await _for_client(call, "versions", document)
 
 
 async def uploads(call: S3Call) -> Response:
     """Serve ListMultipartUploads from the origin."""
-    return xml_response(await parsed(await _from_origin(call, "uploads"), partial(_translated, call)))
+    return await _for_client(call, "uploads", await _from_origin(call, "uploads"))
+
+
+async def _for_client(call: S3Call, sub_resource: str, document: bytes) -> Response:
+    hidden = await _reserved_common_prefix(call, sub_resource, document)
+    return xml_response(await parsed(document, partial(_translated, call, hidden)))
+
+
+async def _reserved_common_prefix(call: S3Call, sub_resource: str, document: bytes) -> str | None:
+    """Return the origin's name of a page's common prefix that stands only for reserved keys, or None if there is none.
+
+    With the delimiter `b`, for example, `.amb` may stand for `.amberio/a`, for `.ambient`, or for both. Only another
+    list shows which. If the origin refuses that list, the common prefix is kept, because it may stand for real keys.
+    """
+
+    async def names_in(page: bytes) -> set[str]:
+        return await parsed(page, lambda text: {*_names(parse(text)).values()})
+
+    common = listing.common_prefix(RESERVED, call.arguments.get("prefix", ""), call.arguments.get("delimiter", ""))
+    if common is None or common == RESERVED:
+        return None
+    shared = cached.shared_bucket(call)
+    start = shared.origin.location.prefix
+    if start + common in await names_in(document):
+        query = {sub_resource: "", "prefix": start + common, "delimiter": "/", "encoding-type": "url"}
+        with suppress(OriginRefused):
+            _, page = await shared.call(OriginRequest("GET", None, query))
+            if await names_in(page) == {start + RESERVED}:
+                return start + common
+    return None
 
 
 async def _from_origin(call: S3Call, sub_resource: str) -> bytes:
@@ -137,12 +168,12 @@ def _current_objects(call: S3Call, origin: Origin, document: bytes) -> tuple[Obs
     return Observation(facts, "list"), is_reliable
 
 
-def _translated(call: S3Call, document: bytes) -> bytes:
-    """Rewrite a page of versions or uploads for the client, removing the origin's prefix from all keys."""
+def _translated(call: S3Call, hidden: str | None, document: bytes) -> bytes:
+    """Rewrite a page of versions or uploads for the client, without the origin's prefix and the name `hidden`."""
     assert call.found.origin is not None
     root, prefix, wanted = parse(document), call.found.origin.location.prefix, call.arguments.get("prefix", "")
     for item, key in _names(root).items():
-        if key == prefix or not key.startswith(prefix + wanted) or key.startswith(prefix + RESERVED):
+        if key in (prefix, hidden) or not key.startswith(prefix + wanted) or key.startswith(prefix + RESERVED):
             root.remove(item)
         elif not wants_restore_status(call):
             item[:] = [each for each in item if each.tag != "RestoreStatus"]
