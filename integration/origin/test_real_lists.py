@@ -2,10 +2,12 @@
 
 import tempfile
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
+from botocore.exceptions import ClientError
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
@@ -132,3 +134,17 @@ def test_a_prefix_that_an_exclusive_origin_refuses_is_the_clients_error(store: A
     for prefix in ("a//", "a/../", "./a", "a/."):
         assert refusal(bucket.clients[0].list_objects_v2, Prefix=prefix) == (400, "InvalidArgument"), prefix
     assert names(bucket.clients[0]) == ["a/1"]
+
+
+def test_an_exclusive_bucket_lists_no_folder_that_has_only_delete_markers_at_the_origin(
+    store: Any, nodes: Nodes
+) -> None:
+    """MinIO does list such a folder, so its common prefixes must not be believed."""
+    origin = filled(store, ["kept/1"])
+    with suppress(ClientError):  # Garage has no versioning.
+        origin.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+    origin.put("site/emptied/1")
+    origin.delete_object(Key="site/emptied/1")
+    bucket = attach(nodes, origin, "write_back")
+    bucket.admin("POST cache/invalidate", prefix="")
+    assert names(bucket.clients[0], Delimiter="/") == ["kept/"]
