@@ -194,7 +194,7 @@ class PeerListener:
             self._refusals.add("refused a link", _address(transport), silence)
         except LinkRefused as refused:
             self._refusals.add("refused a link", _address(transport), refused)
-        except ConnectionResetError as error:  # a node closes all its connections when its bootstrap ends, or it stops
+        except ConnectionResetError as error:  # a node closes its links when its bootstrap ends, or it stops
             log.debug("connection lost", peer=dialler.node, reason=str(error))
         except AmberioError as error:
             log.warning("refused a link", peer=dialler.node, text=str(error))

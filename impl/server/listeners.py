@@ -33,7 +33,7 @@ from impl.base.environment import Clock, Random
 from impl.base.errors import NotReady
 from impl.base.metrics import CERTIFICATE_EXPIRY
 from impl.base.request_scope import DocumentBudget
-from impl.cluster.handshake import TARGET
+from impl.cluster.handshake import TARGET, LinkRefused, refusal
 from impl.cluster.secret import Secret
 from impl.components.interface import Listening, Ports
 from impl.config.extras import importing
@@ -50,6 +50,7 @@ from impl.server.process import Reloads
 from impl.server.server import Server
 
 _SHOWING_STATE: Final = (ADMIN, "metrics", "internal_admin", "internal_drain")
+_STARTING: Final = "the node is starting"
 
 
 class SocketListeners(Job):
@@ -83,6 +84,8 @@ class SocketListeners(Job):
         self._metrics = HttpMetrics(settings.logging.access_every)
         self._frontends: list[Frontend] = []
         self._for_clients: Listener
+        self._accepting: dict[str, Listener] = {}
+        """The listener that accepts the connections of each open port, by the setting that holds its address."""
         self._of_components: list[Listening] = []
         self._closing = AsyncExitStack()
         self._tls: TlsContext | None = None
@@ -100,14 +103,23 @@ class SocketListeners(Job):
 
     @asynccontextmanager
     async def bootstrapping(self, node: Uninitialised) -> AsyncIterator[None]:
-        """Listen for the duration of the `with` block, while an uninitialised node waits for the other nodes.
+        """Open the ports of an uninitialised node, which waits for the other nodes during the `with` block.
 
         Only peer links, health checks and the configuration for joining nodes are served. Other requests get NotReady.
+        After the block, links are refused, but the ports stay open until `open` takes them over. Each response closes
+        its connection, so that the client's next request can reach the server.
         """
-        settings, me = self._settings, self._config.me
+        settings, me, is_waiting = self._settings, self._config.me, True
 
         def why() -> str:
-            return node.why if HEALTH_OPERATION in settings.monitoring.anonymous else "the node is starting"
+            return node.why if is_waiting and HEALTH_OPERATION in settings.monitoring.anonymous else _STARTING
+
+        def link(request: Request, transport: asyncio.Transport, leftover: bytes) -> None:
+            if is_waiting:
+                node.rpc(request, transport, leftover)
+            else:
+                transport.write(refusal(LinkRefused("starting", _STARTING)))
+                transport.close()
 
         async def refuse(request: Request) -> Response:
             raise NotReady(why())
@@ -121,13 +133,16 @@ class SocketListeners(Job):
         shared = self._config.shared.with_members
         membership = MembershipApi(me.node_id, lambda: node.epochs.current, shared, node.liveness, int, nodes_only)
         health = HealthApi({"serving": (why, "unhealthy")}, self._clock).routes()
-        async with AsyncExitStack() as closing:
-            for_nodes = router((*membership.routes_of_joining(), *health), "uninitialised", node.rpc)
-            await self._listen(for_nodes, closing, for_nodes=True)
+        try:
+            for_nodes = router((*membership.routes_of_joining(), *health), "uninitialised", link)
+            (await self._listen(for_nodes, for_nodes=True)).close_after_responses()
             if me.peer_bind_addr is not None:
-                await self._listen(router(health, "uninitialised-client", None), closing, for_nodes=False)
+                for_clients = router(health, "uninitialised-client", None)
+                (await self._listen(for_clients, for_nodes=False)).close_after_responses()
             report_started("waiting for the other nodes")  # which may be started only after this one
             yield
+        finally:
+            is_waiting = False
 
     async def open(self, server: Server) -> None:
         me, runtime, routes = self._config.me, server.runtime, self._with_spans(server.routes)
@@ -139,7 +154,7 @@ class SocketListeners(Job):
             name = f"{runtime.node.incarnation}-peer"
             router = self._plain_router(for_nodes, name, runtime.rpc, self._metrics, runtime.flush)
             self._frontends.append(router.frontend)
-            listeners.append(await self._listen(router, self._closing, for_nodes=True))
+            listeners.append(await self._listen(router, for_nodes=True))
         router = self._client_router(server, routes)
         self._frontends.append(router.frontend)
         ports = Ports(router.frontend, routes, server.health.is_ready, self._closing)
@@ -149,7 +164,7 @@ class SocketListeners(Job):
         http2 = next((each.http2 for each in self._of_components if each.http2), None)
         if self._worker_count > 1:
             self._start_workers(server, router, has_http2=http2 is not None)
-        self._for_clients = await self._listen(router, self._closing, for_nodes=False, http2=http2)
+        self._for_clients = await self._listen(router, for_nodes=False, http2=http2)
         self.tasks = [each.time_limits for each in (*listeners, self._for_clients)]
         self.tasks += self._workers.tasks if self._workers else ()
         if self._tls is not None and me.tls_bind_addr is not None:
@@ -279,19 +294,18 @@ class SocketListeners(Job):
         upgrades, has_tls = {} if links is None else {TARGET: links}, self._settings.peer_tls is not None
         return Router(routes, frontend, upgrades=upgrades, upgrades_tls=has_tls, vital=MONITORING)
 
-    async def _listen(
-        self, router: Router, closing: AsyncExitStack, *, for_nodes: bool, http2: Http2Server | None = None
-    ) -> Listener:
+    async def _listen(self, router: Router, *, for_nodes: bool, http2: Http2Server | None = None) -> Listener:
+        """Serve the new connections of the port for nodes or for clients with this router, in place of any other."""
         me = self._config.me
         if for_nodes and me.peer_bind_addr is not None:
+            name, address, take = "peer_bind_addr", me.peer_bind_addr, None
             tls = None if self._peer_tls is None else self._peer_tls.listening
-            listener = await listen(
-                router, self._http_server, me.peer_bind_addr.host, me.peer_bind_addr.port, "peer_bind_addr", tls
-            )
         else:
-            address, take = me.bind_addr, self._workers.take if self._workers else None
-            listener = await listen(router, self._http_server, address.host, address.port, http2=http2, take=take)
-        closing.push_async_callback(listener.drain, 0)
+            name, address, take, tls = "bind_addr", me.bind_addr, self._workers.take if self._workers else None, None
+        self._accepting[name] = listener = await listen(
+            router, self._http_server, address.host, address.port, name, tls, http2, take, self._accepting.get(name)
+        )
+        self._closing.push_async_callback(listener.drain, 0)
         return listener
 
     def _with_spans(self, routes: tuple[Route, ...]) -> tuple[Route, ...]:

@@ -114,7 +114,10 @@ class Listeners(Protocol):
     """
 
     def bootstrapping(self, node: Uninitialised) -> AbstractAsyncContextManager[object]:
-        """Return a context manager within which other nodes can reach this node before it is initialised."""
+        """Return a context manager within which other nodes can reach this node before it is initialised.
+
+        The ports may stay open afterwards, so the caller must go on to call `open` or `close`.
+        """
 
     async def open(self, server: "Server") -> None:
         """Start to serve the server's HTTP routes and to accept peer links. Raises ConfigError if that fails."""
@@ -130,6 +133,9 @@ class Listeners(Protocol):
 
         The remaining connections are cut after `drain_s` seconds, or as soon as `is_urgent` returns true.
         """
+
+    async def close(self) -> None:
+        """Close all ports and connections. Repeating the call is harmless."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -174,10 +180,11 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
         DiskFull: A disk has too little space for the node to start.
     """
     settings, cluster, listeners = config.settings, config.agreed.cluster, environment.listeners
-    context = await open_node(
-        settings, cluster, config.me.node_id, environment.node, listeners.bootstrapping, may_migrate
-    )
     async with AsyncExitStack() as unless_built:
+        unless_built.push_async_callback(listeners.close)
+        context = await open_node(
+            settings, cluster, config.me.node_id, environment.node, listeners.bootstrapping, may_migrate
+        )
         unless_built.push_async_callback(context.close)
         # a replica may need a part from an origin, and finding a bucket's origin takes a read of the replicas
         path: RequestPath = RequestPath(context, lambda name, head: origins.fetcher.source(name, head))

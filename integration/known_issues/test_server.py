@@ -1,9 +1,7 @@
 """The right behaviour for the server's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
 
 import asyncio
-import socket
 from collections.abc import Mapping
-from contextlib import closing, suppress
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -17,7 +15,7 @@ from impl.config.apis import TargetSettings
 from impl.node.startup.settings_record import SettingsRecord
 from impl.services.jobs.delivery import Body, Reply
 from integration.simulation.scripted import simulated
-from integration.support.cluster import HEALTH, WAIT_S, Nodes, running
+from integration.support.cluster import Nodes, running
 from integration.support.presets import ADMINISTERED
 from tracegen.amberio.cluster.procedures.operator import Operator
 from tracegen.amberio.cluster.scripting import completion, expect, until
@@ -123,27 +121,6 @@ def test_a_new_node_does_not_count_in_the_majorities_for_two_values_of_a_setting
     serves_east = start("n1", "east").may_serve(("n2", "n3"), agreeing={"n2": False}, is_disputed=False)
     serves_west = start("n2", "west").may_serve(("n1", "n3"), agreeing={"n3": False}, is_disputed=True)
     assert not (serves_east and serves_west)
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A node closes its connections when its bootstrap ends")
-def test_a_request_that_arrives_while_the_bootstrap_ends_gets_a_response(tmp_path: Path) -> None:
-    def has_status(status: int) -> bool:
-        with suppress(ConnectionError):
-            return nodes.ask("n1", "GET", HEALTH).status == status
-        return False
-
-    with closing(Nodes(tmp_path, 2)) as nodes:
-        nodes.launch("n1")
-        asyncio.run(until("n1 waits for n2", lambda: has_status(503)))
-        with socket.create_connection(("127.0.0.1", nodes.ports["n1"]), WAIT_S) as connection:
-            connection.sendall(f"GET {HEALTH} HTTP/1.1\r\nHost: n1\r\n".encode())
-            nodes.launch("n2")
-            asyncio.run(until("n1 serves", lambda: has_status(200)))
-            response = b""
-            with suppress(ConnectionError):
-                connection.sendall(b"\r\n")
-                response = connection.recv(8)
-    assert response == b"HTTP/1.1"
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="The doctor does not notice that a master key is dropped")

@@ -95,9 +95,7 @@ def test_a_killed_recovery_stays_closed_until_it_is_finished(old: Attached, moto
         return "manifest" in environ["PATH_INFO"] and any(line.startswith("PUT") for line in moto.seen_of_site)
 
     def is_restoring() -> bool:
-        with suppress(OSError):  # a node closes its connections when its bootstrap ends
-            return status_of(new, "/_health") == 200 and b"restoring" in new.ask("n1", "GET", secret).body
-        return False
+        return status_of(new, "/_health") == 200 and b"restoring" in new.ask("n1", "GET", secret).body
 
     old.nodes.close()
     moto.reset()

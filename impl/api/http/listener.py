@@ -79,6 +79,15 @@ class Listener:
         else:
             self._ports[0].serve(accepted, address, tls)
 
+    def hand_over(self) -> list[socket.socket]:
+        """Stop accepting connections, and return the main port's sockets for another listener.
+
+        The port stays open, so no client is refused meanwhile. This listener still serves the connections that it has.
+        """
+        sockets = [each.dup() for each in self._ports[0].sockets]
+        self._ports[0].close()
+        return sockets
+
     def close_after_responses(self) -> None:
         """Keep serving, but close each connection after its next response, so that clients move to another node."""
         self._frontend.draining = True
@@ -116,6 +125,7 @@ async def listen(
     tls: ssl.SSLContext | None = None,
     http2: Http2Server | None = None,
     take: Take | None = None,
+    replaces: Listener | None = None,
 ) -> Listener:
     """Open a port, and return the listener that serves a router's requests on it.
 
@@ -124,13 +134,15 @@ async def listen(
         tls: The TLS context, or None for plain HTTP.
         http2: The function that takes over HTTP/2 connections, if they are served.
         take: The function that offers each new connection to another process, if there is one.
+        replaces: The listener that has this port open already, if there is one. The new listener takes the port over.
 
     Raises:
         ConfigError: The port cannot be opened. The message names the address and says what to do.
     """
     _allow_files(router.frontend.limits.connections_max + FILES_BESIDE)
     new_connection = partial(Connection, router, SERVERS[server](router), http2)
-    return Listener(router.frontend, new_connection, name, tls, await _open(name, host, port), take)
+    sockets = await _open(name, host, port) if replaces is None else replaces.hand_over()
+    return Listener(router.frontend, new_connection, name, tls, sockets, take)
 
 
 def listener_without_port(router: Router, server: ServerName) -> Listener:

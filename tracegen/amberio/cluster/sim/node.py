@@ -109,6 +109,9 @@ class _Incarnation:
             await asyncio.wait(self.serving.values(), timeout=drain_s)
         return len(self.serving)
 
+    async def close(self) -> None:
+        """Do nothing, because `bootstrapping` and `drain` have stopped listening."""
+
 
 class _StopSignals(StopSignals):
     """Calls `on_restart` when the admin API asks for a restart."""
