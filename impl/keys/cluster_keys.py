@@ -5,7 +5,7 @@ all keys in use, and a key is recorded there before it seals anything. A node ca
 key before a client does. Such a node refuses to seal, because the other nodes might be unable to open the result.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final, Literal, Protocol
 
 import msgspec
@@ -72,6 +72,11 @@ Canary = dict[str, KeyUse]
 """The content of the canary register: the record of each master key that the cluster has used, by key id."""
 
 
+def needed(canary: Canary) -> dict[str, str]:
+    """Return the name of each master key that every node must have, by key id: the active and the retiring keys."""
+    return {key_id: use.name for key_id, use in canary.items() if use.state in ("active", "retiring")}
+
+
 class ClusterKeys:
     """The service that seals and opens secrets with a node's master keys.
 
@@ -82,6 +87,8 @@ class ClusterKeys:
     def __init__(self, node: KeyRegisters, keys: MasterKeys) -> None:
         self._node = node
         self.keys = keys
+        self.on_canary: Callable[[Canary], Awaitable[None]] | None = None
+        """A hook that is awaited with the canary's content, each time that it has been read or changed."""
 
     async def seal(self, secret: bytes, context: str, name: str = DEFAULT_KEY) -> str:
         """Encrypt a small secret with the master key `name`, and return ASCII text that any node can `open`.
@@ -157,8 +164,7 @@ class ClusterKeys:
 
     def missing(self, canary: Canary) -> list[str]:
         """Return the ids of the active and retiring keys in the cluster's list that this node lacks."""
-        needed = (key_id for key_id, use in canary.items() if use.state in ("active", "retiring"))
-        return [key_id for key_id in needed if key_id not in self.keys.by_id]
+        return [key_id for key_id in needed(canary) if key_id not in self.keys.by_id]
 
     def require(self, canary: Canary) -> None:
         """Raise KeyUnavailable if this node lacks any active or retiring key in the cluster's list.
@@ -173,7 +179,8 @@ class ClusterKeys:
 
     async def canary(self) -> Canary:
         """Read the canary, the replicated record of each master key that the cluster has used, by key id."""
-        return _canary_in(await self._node.head(CANARY))
+        await self._report(canary := _canary_in(await self._node.head(CANARY)))
+        return canary
 
     async def change_canary(self, edit: Callable[[Canary], Canary]) -> None:
         """Atomically replace the cluster's list of keys with the result of `edit`, unless that result is unchanged.
@@ -187,6 +194,7 @@ class ClusterKeys:
             head = await self._node.head(CANARY)
             canary, generation = _canary_in(head), 0 if head is None else head.generation
             if (changed := edit(canary)) == canary:
+                await self._report(canary)
                 return
             body = msgspec.json.encode(changed)
             written = await self._node.write(
@@ -197,8 +205,13 @@ class ClusterKeys:
                 content_type="application/json",
             )
             if written.outcome != "refused":
+                await self._report(changed)
                 return
         raise Overloaded("the list of master keys in use keeps changing; try again")
+
+    async def _report(self, canary: Canary) -> None:
+        if self.on_canary is not None:
+            await self.on_canary(canary)
 
 
 def _canary_in(head: Head | None) -> Canary:

@@ -45,6 +45,7 @@ from impl.origin.environment import origin_environment
 from impl.server import logging as logs
 from impl.server.components import COMPONENTS, MISSING
 from impl.server.configuration import NodeConfig
+from impl.server.key_record import KeyRecord
 from impl.server.listeners import SocketListeners
 from impl.server.origin_marker import OriginMarker
 from impl.server.process import RESTART, Reloads, StopSignals, first_of
@@ -203,6 +204,7 @@ def _environment(
         ),
         totals=listeners.totals,
         share_marker=marker.sharing,
+        record_keys=KeyRecord,
     )
 
 

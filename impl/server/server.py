@@ -62,6 +62,7 @@ from impl.components.interface import Component, Host, RunningComponent
 from impl.config.schema import Address
 from impl.job_processes.pool import Workers
 from impl.keys.cluster_keys import ClusterKeys
+from impl.node.context import NodeContext
 from impl.node.environment import NodeEnvironment
 from impl.node.node import Node
 from impl.node.runtime import Extensions, NodeRuntime, RequestPath
@@ -167,6 +168,8 @@ class Environment:
     """A function that adds the metrics of any HTTP workers to those of this process."""
     share_marker: Callable[[OriginAccess], Job | None] = lambda _: None
     """A factory for the job that spreads the `needs-archive` marker to new disks (see `OriginMarker.sharing`)."""
+    record_keys: Callable[[NodeContext, ClusterKeys], Job | None] = lambda _context, _keys: None
+    """A factory for the job that notes the master keys in use on the node's disks (see `KeyRecord`)."""
 
 
 async def start_server(config: NodeConfig, environment: Environment, *, may_migrate: bool = True) -> "Server":
@@ -262,8 +265,8 @@ class Server(Collector):
             self.import_pass,
             Backfill(context, tiering, requests.reader),
         )
-        marking = environment.share_marker(origins)
-        self.jobs = JobGroup(runtime, log_tier, *imports, marking, self.takeover, environment.host)
+        markers = environment.share_marker(origins), environment.record_keys(context, keys)
+        self.jobs = JobGroup(runtime, log_tier, *imports, *markers, self.takeover, environment.host)
 
     def component(self, kind: type[_Running]) -> _Running:
         """Return the running component of this class, which must be installed. This is for the simulator."""

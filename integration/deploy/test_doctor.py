@@ -107,6 +107,32 @@ def test_after_an_error_in_the_configuration_the_rest_is_unchecked(tmp_path: Pat
     assert report.has("configuration", "error", "factor is 3", "use 1") and report.has("configuration", "unchecked")
 
 
+@pytest.mark.gate
+def test_a_new_cluster_secret_is_an_error_if_it_drops_a_master_key_in_use(tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED)) as nodes:
+        nodes.request("PUT /bucket")
+        assert nodes.request("PUT /bucket/k", b"x", x_amz_server_side_encryption="AES256").status == 200
+        nodes.more = {"auth": {"cluster_secret": "another-cluster-secret"}}
+        assert before_start(nodes).has("configuration", "error", "master key", "default")
+        assert while_running(nodes).has("configuration", "error", "master key", "default")
+        nodes.more = {"auth": {"cluster_secret": "another-cluster-secret", "other_secret": SECRET}}
+        assert before_start(nodes).has("configuration", "ok")
+
+
+@pytest.mark.gate
+def test_a_retired_master_key_may_be_dropped(tmp_path: Path) -> None:
+    quick = {"encryption": {"rotation_grace_s": 0.1}}
+    with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED, more=quick)) as nodes:
+        nodes.request("PUT /bucket")
+        assert nodes.request("PUT /bucket/k", b"x", x_amz_server_side_encryption="AES256").status == 200
+        nodes.stop("n1")
+        nodes.more = {**nodes.more, "auth": {"cluster_secret": "another-cluster-secret", "other_secret": SECRET}}
+        nodes.start()
+        assert nodes.amberio("encryption", "rotate").code == 0
+        nodes.more = {**nodes.more, "auth": {"cluster_secret": "another-cluster-secret"}}
+        wait_until(lambda: before_start(nodes).has("configuration", "ok"))
+
+
 def test_a_check_that_hangs_is_unchecked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(findings, "CHECK_S", 0.5)
     os.mkfifo(pipe := tmp_path / "pipe", 0o600)

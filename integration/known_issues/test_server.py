@@ -15,8 +15,6 @@ from impl.config.apis import TargetSettings
 from impl.node.startup.settings_record import SettingsRecord
 from impl.services.jobs.delivery import Body, Reply
 from integration.simulation.scripted import simulated
-from integration.support.cluster import Nodes, running
-from integration.support.presets import ADMINISTERED
 from tracegen.amberio.cluster.procedures.operator import Operator
 from tracegen.amberio.cluster.scripting import completion, expect, until
 from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
@@ -121,17 +119,6 @@ def test_a_new_node_does_not_count_in_the_majorities_for_two_values_of_a_setting
     serves_east = start("n1", "east").may_serve(("n2", "n3"), agreeing={"n2": False}, is_disputed=False)
     serves_west = start("n2", "west").may_serve(("n1", "n3"), agreeing={"n3": False}, is_disputed=True)
     assert not (serves_east and serves_west)
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The doctor does not notice that a master key is dropped")
-def test_the_doctor_objects_to_a_new_cluster_secret_that_drops_a_master_key_in_use(tmp_path: Path) -> None:
-    with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as nodes:
-        nodes.request("PUT /bucket")
-        written = nodes.request("PUT /bucket/k", b"x", x_amz_server_side_encryption="AES256")
-        expect("the status of an encrypted write", written.status, 200)
-        nodes.more = {"auth": {"cluster_secret": "another-cluster-secret"}}
-        findings = nodes.amberio("doctor", "--config", nodes.config("n1"), "--json").json
-    assert any("master key" in each["text"] for each in findings if each["remedy"])
 
 
 class InterruptedSites(Sites):

@@ -38,6 +38,8 @@ from impl.server.doctor.certificates import CERTIFICATES, check_certificates
 from impl.server.doctor.machine import DISKS, FSYNC
 from impl.server.doctor.origins import ORIGINS, REGISTRY
 from impl.server.doctor.peers import PEERS, Dialler
+from impl.server.key_record import recorded_keys
+from impl.server.services import master_keys
 from impl.services.registers import walk
 from impl.services.rules.bucket import START
 from impl.storage.multidisk.discovery import FoundDisks, find_disks, with_disks_in_use
@@ -147,15 +149,28 @@ def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator
         for name, address in asdict(settings.node(node_id)).items():
             if name.endswith("bind_addr") and address is not None:
                 check_address(name, address.host, address.port)
-        for disk in with_disks_in_use(settings.node(node_id)).disks:
-            if (record := DirectoryFile(disk.path).read()) is not None:
+        directories = [disk.path for disk in with_disks_in_use(settings.node(node_id)).disks]
+        for directory in directories:
+            if (record := DirectoryFile(directory).read()) is not None:
                 understood(record, wanted_cluster(settings))
+        _require_master_keys(settings, directories)
     except ConfigError as error:
         yield from CONFIGURATION.of_error(error, _FIX)
         return
     yield CONFIGURATION("ok", "it is valid")
     if settings.storage.engine == "memory":
         yield FSYNC("warning", "storage.engine is memory, so a restart loses this node's data", "use sqlite")
+
+
+def _require_master_keys(settings: Settings, directories: Sequence[Path]) -> None:
+    """Raise ConfigError if the settings lack a master key that the cluster needed when the node last looked."""
+    configured = master_keys(settings).by_id
+    if lacking := sorted({name for key_id, name in recorded_keys(directories).items() if key_id not in configured}):
+        raise ConfigError(
+            f"it lacks master keys that the cluster uses: {', '.join(lacking)}; put them back into encryption.keys, "
+            "and a former auth.cluster_secret into auth.other_secret, unless `amberio encryption status` shows them "
+            "as retired or abandoned"
+        )
 
 
 async def _check_peers(
