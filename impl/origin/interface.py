@@ -62,6 +62,19 @@ class OriginRecord(msgspec.Struct, frozen=True):
     here: frozenset[str]
 
 
+class IndexPage(msgspec.Struct, frozen=True):
+    """A page of a node's shipping records.
+
+    Attributes:
+        next_after: The path after which the next page starts, or None on the last page.
+        is_complete: False if records may be missing, because a disk has failed or has not caught up.
+    """
+
+    records: Sequence[OriginRecord]
+    next_after: str | None
+    is_complete: bool
+
+
 class QuarantineOperations(Protocol):
     """The operator's access to quarantined paths, which an origin refuses while it accepts others."""
 
@@ -102,8 +115,8 @@ class ShippingOperations(Protocol):
         Raises ChecksumMismatch if the copy is missing or damaged.
         """
 
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[OriginRecord], str | None]:
-        """Return this node's shipping state for a page of paths, and the next `after`, or None on the last page."""
+    async def index(self, prefix: str, after: str | None, limit: int) -> IndexPage:
+        """Return this node's shipping state for up to `limit` paths with a prefix, beginning after `after`."""
 
 
 class ColdTier(Protocol):

@@ -134,6 +134,16 @@ class Queries:
             )
         )
 
+    async def scan_available(self, prefix: str, after: str | None, limit: int) -> tuple[Rows, bool]:
+        """Return a page as `scan` does, but from the disks in service only, and whether the page is complete.
+
+        The page may lack registers if a disk is out of service, or has been replaced and has not caught up. It must
+        therefore not count towards a quorum.
+        """
+        scan = DiskScan(prefix, after, limit, False, True, True, *self._bounds(), advanced=self._advanced)
+        was_whole = self._is_whole
+        return await self._scan(scan, skips_failed=True), was_whole and self._is_whole
+
     async def scan_objects(
         self, prefix: str, after: str | None, limit: int, *, with_heads: bool, with_ballots: bool = True
     ) -> Rows:
@@ -313,18 +323,22 @@ class Queries:
         """
         return max(await self._disks.gather(_check_file(disk, first, count) for disk in self._disks.serving))
 
+    @property
+    def _is_whole(self) -> bool:
+        return not self.behind and all(self._disks.health.values())
+
     def _bounds(self) -> tuple[int, bool]:
         """Return `DiskScan.bytes_max` and `DiskScan.may_skip`. The disks share the size limit of one response."""
         return self._advanced.scan_bytes_max // len(self._disks.all), self._options.is_only_copy()
 
     @_of_one_table
-    async def _scan(self, scan: DiskScan) -> Rows:
+    async def _scan(self, scan: DiskScan, *, skips_failed: bool = False) -> Rows:
         async def of_disk(disk: DataDisk) -> Rows:
             rows, last = await disk.query(lambda view: view.scan(scan))
             await self._registers.await_published(disk, scan.prefix, rows)
             return rows if scan.may_skip else msgspec.structs.replace(rows, as_of=((disk.number, last),))
 
-        pages = await self._disks.gather(map(of_disk, self._disks.all))
+        pages = await self._disks.gather(map(of_disk, self._disks.serving if skips_failed else self._disks.all))
         return pages[0] if len(pages) == 1 else merged([unpacked(page) for page in pages], scan.limit)
 
     async def _await_published(self, rows: Rows) -> None:

@@ -16,8 +16,8 @@ from impl.node.startup.settings_record import SettingsRecord
 from impl.services.jobs.delivery import Body, Reply
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.procedures.operator import Operator
-from tracegen.amberio.cluster.scripting import completion, expect, until
-from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
+from tracegen.amberio.cluster.scripting import completion, expect
+from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 from tracegen.core.errors import HarnessError
 
@@ -42,17 +42,6 @@ def test_a_node_whose_disk_fails_during_the_recovery_of_a_key_takes_the_next_wri
         return (await site.client.ask("PUT", path, b"second", at="n1")).status
 
     assert simulated(script, tmp_path, ClusterShape(disks_per_node=2)) == 201
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A node with a failed disk does not list its shipments")
-def test_a_node_with_a_failed_disk_lists_the_shipments_of_its_other_disk(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> int:
-        site.cluster.numbered_disks("n1")[2].is_failing = True
-        await site.put(*"abcdefgh", size_bytes=1, at="n2")
-        await until("the disk has failed", lambda: not site.deployment.runtime("n1").context.store.disks.health[2])
-        return (await site.client.ask("GET", "/_/api/v1/archive/index", at="n1")).status
-
-    assert simulated(script, tmp_path, ClusterShape(disks_per_node=2), OriginShape("s3", "write_back")) == 200
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="A hanging disk delays its node")

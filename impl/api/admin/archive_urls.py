@@ -52,8 +52,11 @@ class IndexItem(msgspec.Struct, frozen=True):
 
 
 class IndexResponse(msgspec.Struct, frozen=True):
+    """A page of a node's shipping records. If `is_complete` is false, those of a lost disk may be missing."""
+
     items: list[IndexItem]
     next_cursor: str | None
+    is_complete: bool
 
 
 class ArchiveUrls:
@@ -87,16 +90,19 @@ class ArchiveUrls:
         query = arguments.query_arguments(request.query)
         prefix = arguments.raw_prefix(query)
         if request.bucket is not None and self._node.is_logged(prefix):
-            return json_response(200, IndexResponse([], None))  # any records are of a hidden bucket with its name
+            return json_response(200, IndexResponse([], None, True))  # any records are of a hidden bucket with its name
+        is_complete = True
 
         async def read_page(after: str | None, limit: int) -> Page[OriginRecord]:
-            rows, next_after = await self._operations.index(prefix, after, limit)
-            return [(row.path, row.head, row) for row in rows], next_after
+            nonlocal is_complete
+            page = await self._operations.index(prefix, after, limit)
+            is_complete &= page.is_complete
+            return [(row.path, row.head, row) for row in page.records], page.next_after
 
         after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
         found, after = await visible_page(read_page, request.bucket, after, limit, self._node.advanced.list_page_paths)
         cursor = None if after is None else arguments.encode_cursor(after)
-        return json_response(200, IndexResponse([_item(indexed) for indexed in found], cursor))
+        return json_response(200, IndexResponse([_item(indexed) for indexed in found], cursor, is_complete))
 
     async def _status(self, request: Request) -> Response:
         after = arguments.query_arguments(request.query).get("after", "")

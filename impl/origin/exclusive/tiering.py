@@ -77,7 +77,7 @@ from impl.origin.exclusive.tier import PROBE_EVERY_S, OriginTier
 from impl.origin.exclusive.versions.registers import VersionBodies, VersionRegisters
 from impl.origin.exclusive.writer import OriginWriter, require_key
 from impl.origin.index.index import Index
-from impl.origin.interface import Lag, OriginRecord
+from impl.origin.interface import IndexPage, Lag, OriginRecord
 from impl.origin.pages.calls import OriginLag
 from impl.origin.pages.pages import Pages
 from impl.protocol.change import named_version
@@ -477,12 +477,9 @@ class Tiering(Job):
         """Return the size of a bucket's bodies that this node stores as their replica; see `ReplicaUsage.of`."""
         return await self.limit.usage.of(bucket)
 
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[OriginRecord], str | None]:
-        """Return this node's shipping state for up to `limit` paths with a prefix, beginning after `after`.
-
-        The second result is the `after` for the next page, or None on the last page.
-        """
-        rows = await self._queries.scan(prefix, after, limit)
+    async def index(self, prefix: str, after: str | None, limit: int) -> IndexPage:
+        """Return this node's shipping state for up to `limit` paths with a prefix, beginning after `after`."""
+        rows, is_complete = await self._queries.scan_available(prefix, after, limit)
         found = []
         for path, register in rows.registers:
             head = register.head
@@ -496,7 +493,8 @@ class Tiering(Job):
             tier = await self.resolver.find(path, head) or self.resolver.latest(path)
             target = "" if tier is None else tier.key_of(path)
             found.append(OriginRecord(path, head, register.archived, register.is_finalized, target, here))
-        return found, _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
+        next_after = _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
+        return IndexPage(found, next_after, is_complete)
 
     def lag(self) -> Lag:
         """Return a summary of this node's unshipped writes, and of the health of its exclusive origins."""
