@@ -223,7 +223,7 @@ class Translation:
         return f"Code({reply.status})"
 
     def _new_version(self, call: Call, key: str) -> int:
-        """Return the id of the version that a write has created. A quiet DeleteObjects does not reveal its ids."""
+        """Return the id of the version that a write has created, or an unused one if the log does not name it."""
         if self.state == "unversioned":
             return 0
         named = dict(call.execute.reply.versions if call.execute else ())

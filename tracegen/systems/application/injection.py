@@ -292,9 +292,10 @@ async def _list_half(exchange: Exchange, lane: Lane) -> Response:
 async def _delete_half(exchange: Exchange, lane: Lane) -> Response:
     keys = tuple(dict.fromkeys(exchange.request.keys))
     failed = keys[: (len(keys) + 1) // 2]
+    markers: dict[str, str] = {}
     if others := keys[len(failed) :]:
         response = await lane.execute(batch_delete((key, "") for key in others))
         if not (reply := reply_of(exchange.request, response)).is_ok:
             return response
-        failed += reply.failed
-    return delete_result(exchange.message, keys, failed)
+        failed, markers = failed + reply.failed, dict(reply.versions)
+    return delete_result(keys, failed, markers)

@@ -3,7 +3,9 @@
 import base64
 import hashlib
 import io
+import re
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 from xml.sax.saxutils import escape
@@ -27,6 +29,8 @@ _OF_TRANSFER: Final = (
     *("content-length", "x-amz-decoded-content-length", "x-amz-trailer", "x-amz-trailer-signature"),
     *("x-amz-date", "x-amz-content-sha256", "x-amz-security-token"),
 )
+_QUIET: Final = re.compile(rb"<((?:\w+:)?Quiet)>\s*(?:true|1)\s*</\1>")
+_DELETED: Final = re.compile(rb"<Deleted>.*?</Deleted>", re.DOTALL)
 
 
 class Message(NamedTuple):
@@ -106,11 +110,37 @@ def listed_versions(response: Response) -> list[tuple[str, str]]:
     return [(each.findtext("{*}Key", ""), each.findtext("{*}VersionId", "")) for each in entries]
 
 
-def delete_result(message: Message, keys: Sequence[str], failed: Sequence[str]) -> Response:
-    """Return the response to a DeleteObjects that has deleted all `keys` except for those in `failed`."""
-    error = "<Error><Key>{}</Key><Code>InternalError</Code><Message>Please try again.</Message></Error>"
-    deleted = "" if b"<Quiet>true<" in message.body else "<Deleted><Key>{}</Key></Deleted>"
-    return _ok("DeleteResult", "".join((error if key in failed else deleted).format(escape(key)) for key in keys))
+def delete_result(keys: Sequence[str], failed: Sequence[str], markers: Mapping[str, str]) -> Response:
+    """Return the response to a DeleteObjects that has deleted all `keys` except for those in `failed`.
+
+    `markers` has the id of each new delete marker, by key.
+    """
+
+    def entry(key: str) -> str:
+        name = f"<Key>{escape(key)}</Key>"
+        if key in failed:
+            return f"<Error>{name}<Code>InternalError</Code><Message>Please try again.</Message></Error>"
+        marker = "<DeleteMarker>true</DeleteMarker><DeleteMarkerVersionId>{}</DeleteMarkerVersionId>"
+        return f"<Deleted>{name}{marker.format(escape(markers[key])) if key in markers else ''}</Deleted>"
+
+    return _ok("DeleteResult", "".join(map(entry, keys)))
+
+
+def is_quiet(message: Message) -> bool:
+    """Return whether a request is a DeleteObjects whose response must list only the errors."""
+    return message.method == "POST" and "delete" in message.query and bool(_QUIET.search(message.body))
+
+
+def without_quiet(message: Message) -> Message:
+    """Return a DeleteObjects without its element `Quiet`, and with a new MD5 in place of its checksums."""
+    verbose = _with_document("POST", "delete", _QUIET.sub(b"", message.body))
+    kept = {name: value for name, value in message.headers.items() if "checksum" not in name}
+    return message._replace(headers={**kept, **verbose.headers}, body=verbose.body)
+
+
+def only_errors(response: Response) -> Response:
+    """Return the response to a DeleteObjects as it would have been with `Quiet`."""
+    return replace(response, body=_DELETED.sub(b"", response.body))
 
 
 def _document(root: str, content: str) -> bytes:

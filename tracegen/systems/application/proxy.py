@@ -25,7 +25,16 @@ from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
 from tracegen.systems.application.lane import Lane
-from tracegen.systems.application.messages import BUCKET, Message, decode, headers_of, reply_of
+from tracegen.systems.application.messages import (
+    BUCKET,
+    Message,
+    decode,
+    headers_of,
+    is_quiet,
+    only_errors,
+    reply_of,
+    without_quiet,
+)
 
 REQUESTS_MAX: Final = 20_000
 """The maximum number of requests in one schedule."""
@@ -76,13 +85,20 @@ class Proxy:
     async def execute(
         self, exchange: "Exchange", send: Callable[[Lane], Awaitable[Response]] | None = None
     ) -> Response:
-        """Have the store execute a request, and log its reply. `send` may execute the request in another way."""
+        """Have the store execute a request, and log its reply. `send` may execute the request in another way.
+
+        The log needs the id of each delete marker, which a client may later learn from a list. A bucket with versioning
+        therefore gets a DeleteObjects without `Quiet`, and only the client's response is reduced to the errors.
+        """
+        message, hides_deleted = exchange.message, is_quiet(exchange.message)
+        if hides_deleted and self._lane.is_versioned:
+            message = without_quiet(message)
         async with self._one_at_a_time:
             start_us = self._clock.now_us()
-            response = await (send(self._lane) if send else self._lane.execute(exchange.message))
+            response = await (send(self._lane) if send else self._lane.execute(message))
             self.record(Execute(exchange.call, reply_of(exchange.request, response), fault=exchange.take_fault()))
             self.store_us += self._clock.now_us() - start_us
-        return response
+        return only_errors(response) if hides_deleted else response
 
     async def abort_upload(self, request: Request, fault: str) -> bool:
         """Abort the upload of a request as a lifecycle rule does, log that, and return whether the store has agreed."""
