@@ -141,6 +141,7 @@ class VolumeDevice:
         self.volume = export.volume
         self.is_read_only = export.is_read_only
         self.uid = export.uid
+        self.client = export.client
         self.catalog = catalog
         self._export = export
         self._writer = source if isinstance(source, VolumeWriter) else None

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from impl.components.volumes.block.scsi.task import Nexus, ScsiError, Sense, Task, require
 from impl.components.volumes.catalog import Reservations, Volumes
+from impl.components.volumes.disk import admits
 
 TYPES: Final = (1, 3, 5, 6, 7, 8)
 WRITE_EXCLUSIVE: Final = (1, 5, 7)
@@ -52,7 +53,16 @@ class _Request(NamedTuple):
 
 
 def check(nexus: Nexus, access: Access) -> None:
-    """Raise ScsiError (RESERVATION CONFLICT) if another initiator's reservation forbids this kind of access."""
+    """Raise ScsiError (RESERVATION CONFLICT) if another initiator's reservation forbids this kind of access.
+
+    A RESERVE(6) does not count if its holder has been removed from the volume's hosts. That session is ended here, as
+    it would be at its own next command.
+    """
+    holder = nexus.unit.nexuses.get(nexus.unit.reserved_by)
+    if holder is not None and not admits(nexus.disk.volume, holder.disk.client):
+        holder.abort()
+        holder.disconnect()
+        nexus.unit.reserved_by = ""
     if access is not Access.ALWAYS and nexus.unit.reserved_by not in ("", nexus.port):
         raise ScsiError
     state = nexus.disk.volume.reservations

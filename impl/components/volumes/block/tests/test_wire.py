@@ -5,7 +5,7 @@ import contextlib
 import ssl
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 import pytest
@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.base.request_scope import DocumentBudget
+from impl.components.volumes.block.iscsi.login import Login
 from impl.components.volumes.block.iscsi.target import PREFIX, IscsiServer
 from impl.components.volumes.block.nbd.handshake import NbdServer
 from impl.components.volumes.block.nvme.target import DISCOVERY, NvmeServer
@@ -141,6 +142,32 @@ def test_iscsi_data_is_sent_with_its_digest_and_not_written_with_a_wrong_one() -
                 assert await disk.read(0, 512) == filled(1, 1)
 
     assert digest(bytes(32)).hex() == "aa36918a", "RFC 7143, A.4"
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize(("hosts", "status"), [(("chap:bob",), 0), (("chap:alice", "chap:bob"), 0x18)])
+def test_an_idle_host_loses_its_reservation_only_if_it_is_removed(
+    monkeypatch: pytest.MonkeyPatch, hosts: tuple[str, ...], status: int
+) -> None:
+    monkeypatch.setattr(Login, "_response", lambda *_: b"")  # Every CHAP challenge has the empty response.
+    settings = VolumeSettings(chap=tuple(ChapAccount(user, f"secret-of-{user}") for user in ("alice", "bob")))
+
+    async def reserve(client: Client, user: str) -> int:
+        """Log in as `user`, send RESERVE(6), and return its SCSI status."""
+        for keys in ("AuthMethod=CHAP", "CHAP_A=5", f"CHAP_N={user} CHAP_R=0x"):
+            assert (await log_in(client, 0x83, keys, f"iqn.{user}"))[0] == 0
+        client.send(struct.pack(">BB30xB15x", 1, 0x80, 0x16))
+        return (await client.take(">3xB44x"))[0]
+
+    async def check() -> None:
+        async with client_of(lambda rig: IscsiServer(rig.gateway, settings, {}).serve) as first:
+            assert await reserve(first, "alice") == 0
+            await first.rig.operations.configure("v", hosts=hosts)
+            reader, writer = await asyncio.open_connection("127.0.0.1", first.port)
+            with contextlib.closing(writer):
+                assert await reserve(replace(first, reader=reader, send=writer.write), "bob") == status
+            assert status or await first.reader.read() == b"", "the former holder is disconnected"
+
     asyncio.run(check())
 
 
