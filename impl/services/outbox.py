@@ -8,7 +8,7 @@ An outbox is stored at `/o/<bucket>/<key>` for as long as it has entries. The fu
 Outbox.tla.
 """
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from typing import Final
 
 import msgspec
@@ -64,6 +64,14 @@ class Delivery(msgspec.Struct, frozen=True, array_like=True):
     destination: Destination | None = None
 
 
+class BegunUpload(msgspec.Struct, frozen=True, array_like=True):
+    """A multipart upload that an attempt at a replication has begun in the bucket `bucket` of the target `target`."""
+
+    target: str
+    bucket: str
+    upload_id: str
+
+
 class OutboxEntry(msgspec.Struct, frozen=True, array_like=True):
     """The record of one change of an object, with the deliveries to targets that are still pending.
 
@@ -83,6 +91,8 @@ class OutboxEntry(msgspec.Struct, frozen=True, array_like=True):
     applied: Applied | None = None
     global_id: str = ""
     """The attribute `GLOBAL_ID` of the changed version (objects/versions.py), or "" if it has none."""
+    uploads: tuple[BegunUpload, ...] = ()
+    """The uploads that may still have parts at a target, oldest first. Release 0.1 ignores and drops this field."""
 
     @property
     def generation(self) -> int:
@@ -155,6 +165,15 @@ def delivered(entries: Entries, entry: OutboxEntry, delivery: Delivery) -> Entri
 
     left = (rest(other) if other.id == entry.id else other for other in entries)
     return tuple(other for other in left if other.deliveries)
+
+
+def with_upload(entries: Entries, entry: OutboxEntry, begun: BegunUpload, ended: Collection[BegunUpload]) -> Entries:
+    """Return the entries with the upload `begun` recorded in `entry`, and the uploads in `ended` forgotten."""
+
+    def changed(other: OutboxEntry) -> OutboxEntry:
+        return replace(other, uploads=(*(each for each in other.uploads if each not in (*ended, begun)), begun))
+
+    return tuple(changed(other) if other.id == entry.id else other for other in entries)
 
 
 _decode = msgspec.msgpack.Decoder(Entries).decode

@@ -1,22 +1,17 @@
 """The right behaviour for the server's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
 
 import asyncio
-from collections.abc import Mapping
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from impl.api.s3.tests.rig import BUCKET
-from impl.api.s3.tests.test_replication import PATH, Sites
 from impl.base.environment import RealDisk
-from impl.base.errors import InternalError, TargetUnavailable
-from impl.config.apis import TargetSettings
+from impl.base.errors import InternalError
 from impl.node.startup.settings_record import SettingsRecord
-from impl.services.jobs.delivery import Body, Reply
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.procedures.operator import Operator
-from tracegen.amberio.cluster.scripting import completion, expect
+from tracegen.amberio.cluster.scripting import expect
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 from tracegen.core.errors import HarnessError
@@ -108,40 +103,3 @@ def test_a_new_node_does_not_count_in_the_majorities_for_two_values_of_a_setting
     serves_east = start("n1", "east").may_serve(("n2", "n3"), agreeing={"n2": False}, is_disputed=False)
     serves_west = start("n2", "west").may_serve(("n1", "n3"), agreeing={"n3": False}, is_disputed=True)
     assert not (serves_east and serves_west)
-
-
-class InterruptedSites(Sites):
-    """Two sites whose link fails once the first multipart upload has begun, until `is_repaired` is set.
-
-    The target does not get Amberio's own headers, so it behaves like any other S3 store.
-    """
-
-    is_repaired = False
-
-    async def request(
-        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
-    ) -> Reply:
-        if self.sent and not self.is_repaired:
-            raise TargetUnavailable()
-        standard = {name: value for name, value in headers.items() if not name.startswith("x-amberio-")}
-        return await super().request(target, method, url, standard, body)
-
-
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="Bucket replication can leave unfinished uploads at its target"
-)
-def test_replication_aborts_an_interrupted_upload_once_its_target_is_back() -> None:
-    async def uploads_at_target() -> int:
-        await (sites := InterruptedSites()).open()
-        begun = await sites.near.request("POST", f"/{PATH}", "uploads")
-        upload = f"uploadId={begun.text('UploadId')}"
-        part = await sites.near.request("PUT", f"/{PATH}", f"{upload}&partNumber=1", b"x")
-        await sites.near.request("POST", f"/{PATH}", upload, completion([(1, part.headers["etag"])]).encode())
-        with pytest.raises(TargetUnavailable):
-            await sites.deliver()
-        sites.is_repaired = True
-        await sites.deliver()
-        expect("the status of the replication", await sites.status(), "COMPLETED")
-        return (await sites.far.request("GET", BUCKET, "uploads")).body.count(b"<Upload>")
-
-    assert asyncio.run(uploads_at_target()) == 0

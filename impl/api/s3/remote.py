@@ -3,7 +3,7 @@
 import base64
 import hashlib
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import accumulate, pairwise
@@ -33,6 +33,7 @@ from impl.services.rules.replication import LATEST_HEADER, ORIGINAL_HEADER, STAM
 PART_BYTES: Final = 1024**3
 """The part size for replicating a body that is too large for one request, and was not uploaded in parts."""
 _EMPTY: Final = Body.of(b"")
+_BUSY: Final = frozenset((408, 429, 500, 502, 503, 504))
 _FINAL_CODES: Final = frozenset((
     "EntityTooLarge", "EntityTooSmall", "InvalidArgument", "InvalidRequest", "InvalidStorageClass", "InvalidTag",
     "InvalidURI", "KeyTooLongError", "MetadataTooLarge", "NoSuchKey", "NoSuchVersion", "NotImplemented",
@@ -65,26 +66,37 @@ class S3Remote:
         self._target = target
         self._destination = destination
         self._url = f"/{destination.name}/{quote(key)}"
-        self._common = {STAMP_HEADER: str(stamp)}
-        if destination.account:
-            self._common["x-amz-expected-bucket-owner"] = destination.account
+        self._owner = {"x-amz-expected-bucket-owner": destination.account} if destination.account else {}
+        self._common = {STAMP_HEADER: str(stamp), **self._owner}
 
-    async def put(self, content: Content, lock: ObjectLock) -> str:
+    async def put(self, content: Content, lock: ObjectLock, on_upload: Callable[[str], Awaitable[None]]) -> str:
         """Copy a version to the destination, and return the version id that it has there.
 
-        An object that was uploaded in parts is sent in the same parts, so that it keeps its ETag.
+        An object that was uploaded in parts is sent in the same parts, so that it keeps its ETag. `on_upload` is
+        awaited with the id of a multipart upload before its first part is sent.
         """
         headers = self._headers(content.head, lock) | _original(content.head)
         content = content._replace(head=revealed(content.head, content.key))
         size_bytes, sizes = content.head.size_bytes, part_sizes(content.head.attributes)
         if sizes:
-            reply = await self._upload(content, headers, [0, *accumulate(sizes)])
+            reply = await self._upload(content, headers, [0, *accumulate(sizes)], on_upload)
         elif size_bytes > PUT_BYTES_MAX:
-            reply = await self._upload(content, headers, [*range(0, size_bytes, PART_BYTES), size_bytes])
+            reply = await self._upload(content, headers, [*range(0, size_bytes, PART_BYTES), size_bytes], on_upload)
         else:
             checksum = dict(metadata.of_checksum(metadata.checksum_in(content.head.attributes))[:1])
             reply = await self._send("PUT", "", {**headers, **checksum}, _span(content, 0, size_bytes))
         return reply.headers.get("x-amz-version-id", "null")[:1024]
+
+    async def abort(self, upload_id: str) -> None:
+        """Abort a multipart upload. Raises TargetUnavailable only if the destination is unreachable or busy.
+
+        Any other refusal is ignored, so that a missing permission does not block the later changes of the key.
+        """
+        reply = await self._client.request(
+            self._target, "DELETE", self._url + _of_upload(upload_id), self._owner, _EMPTY
+        )
+        if reply.status in _BUSY:
+            raise TargetUnavailable(f"the target {self._target.name} returned {reply.status} {_text(reply, 'Code')}")
 
     async def add_delete_marker(self, marker: Head) -> None:
         """Replicate a delete marker by sending the destination a DELETE for the key."""
@@ -118,10 +130,17 @@ class S3Remote:
             headers.update(sse.response_headers(Method(mode, key.key_id if key and mode == "aws:kms" else ""), {}))
         return headers
 
-    async def _upload(self, content: Content, headers: Mapping[str, str], cuts: Sequence[int]) -> Reply:
-        begun = await self._send("POST", "?uploads=", headers)
-        upload, parts = f"?uploadId={quote(_text(begun, 'UploadId'), safe='')}", []
+    async def _upload(
+        self,
+        content: Content,
+        headers: Mapping[str, str],
+        cuts: Sequence[int],
+        on_upload: Callable[[str], Awaitable[None]],
+    ) -> Reply:
+        upload_id = _text(await self._send("POST", "?uploads=", headers), "UploadId")
+        upload, parts = _of_upload(upload_id), []
         try:
+            await on_upload(upload_id)
             for number, span in enumerate(pairwise(cuts), 1):
                 part = await self._send("PUT", f"{upload}&partNumber={number}", {}, _span(content, *span))
                 parts.append(CompletePart(number, part.headers.get("etag", "").strip('"')))
@@ -130,7 +149,7 @@ class S3Remote:
             return await self._send("POST", upload, about, Body.of(document))
         except AmberioError:
             with suppress(AmberioError):
-                await self._send("DELETE", upload, {})
+                await self.abort(upload_id)
             raise
 
     async def _send(self, method: str, query: str, headers: Mapping[str, str], body: Body = _EMPTY) -> Reply:
@@ -148,6 +167,10 @@ class S3Remote:
 def _original(version: Head) -> dict[str, str]:
     """Return the header by which an Amberio destination keeps a version's id and time. Other stores ignore it."""
     return {ORIGINAL_HEADER: str(original)} if (original := original_of(version)) else {}
+
+
+def _of_upload(upload_id: str) -> str:
+    return f"?uploadId={quote(upload_id, safe='')}"
 
 
 def _span(content: Content, start: int, end: int) -> Body:

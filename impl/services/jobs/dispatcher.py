@@ -150,6 +150,8 @@ class Dispatcher(Job):
         if not await self._is_wanted(path, entry, delivery):
             if destination is not None:
                 await self._replicator.record(path, entry, "FAILED")
+                if target is not None and target.serves(entry.owner, replicas=True):
+                    await self._replicator.discard(target, destination, path, entry)
             return "dropped"
         if target is None or not target.serves(entry.owner, replicas=destination is not None):
             raise TargetUnavailable(f"s3.rules.targets has no {delivery.target} for the account {entry.owner!r}")

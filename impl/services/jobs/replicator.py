@@ -1,13 +1,14 @@
 """Bucket replication: repeating a change in the destination bucket, and recording the result in the source version."""
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing
+from functools import partial
 from typing import Final, Protocol
 
 import structlog
 
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, TargetUnavailable
 from impl.base.model import STATE_START, Attributes, Head, attribute, with_attribute
 from impl.config.apis import TargetSettings
 from impl.node.interface import ObjectNode
@@ -15,13 +16,19 @@ from impl.node.versions.reading import version_of, versions_of
 from impl.protocol.retention import ObjectLock, lock_of
 from impl.services.encryption.service import Encryption
 from impl.services.encryption.streams import Content
-from impl.services.outbox import OutboxEntry, Outboxes
+from impl.services.outbox import BegunUpload, OutboxEntry, Outboxes, with_upload
 from impl.services.registers import amend_version
 from impl.services.rules.notification import EventName
 from impl.services.rules.replication import STATUS, Destination, Stamp, identity_of
 
 _COPY: Final = STATE_START + "replica"
 """The name of the attribute that locates a version's replica, in the form `TARGET/BUCKET VERSION`."""
+UPLOADS_MAX: Final = 4
+"""The number of uploads that the outbox records for one delivery. The oldest is aborted before another is recorded.
+
+The others are aborted only when the delivery ends, because another node may be sending the same change. Two nodes that
+aborted each other's uploads at once would never finish.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -50,8 +57,17 @@ class RemoteObject(Protocol):
     already has this change or a later one, and `TargetUnavailable` if the change should be retried.
     """
 
-    async def put(self, content: Content, lock: ObjectLock) -> str:
-        """Write a new version with this content and lock, and return its version id in the destination."""
+    async def put(self, content: Content, lock: ObjectLock, on_upload: Callable[[str], Awaitable[None]]) -> str:
+        """Write a new version with this content and lock, and return its version id in the destination.
+
+        If the content is sent as a multipart upload, `on_upload` must be awaited with its id before any part is sent.
+        """
+
+    async def abort(self, upload_id: str) -> None:
+        """Abort a multipart upload, unless it has ended or the destination does not allow that.
+
+        Only `TargetUnavailable` may be raised.
+        """
 
     async def add_delete_marker(self, marker: Head) -> None:
         """Add a delete marker in the destination, as the replica of the source's `marker`."""
@@ -70,6 +86,36 @@ It raises `ReplicaRefused` if the destination cannot have an object with that ke
 """
 
 
+class _Uploads:
+    """The multipart uploads of one delivery, which its outbox entry records so that any node can abort them."""
+
+    def __init__(self, outboxes: Outboxes, path: str, entry: OutboxEntry, target: str, bucket: str) -> None:
+        self._outboxes = outboxes
+        self._path = path
+        self._entry = entry
+        self._place = target, bucket
+        self.open = self._of(entry)
+        """The uploads that may still have parts at the destination, oldest first."""
+        self._own: BegunUpload | None = None
+
+    async def record(self, remote: RemoteObject, upload_id: str) -> None:
+        """Record an upload that has just begun."""
+        self._own = begun = BegunUpload(*self._place, upload_id)
+        ended = self.open[: 1 - UPLOADS_MAX]
+        for each in ended:
+            await remote.abort(each.upload_id)
+        edit = partial(with_upload, entry=self._entry, begun=begun, ended=ended)
+        entries = await self._outboxes.update(self._path, edit)
+        self.open = [each for entry in entries if entry.id == self._entry.id for each in self._of(entry)]
+
+    def complete(self) -> None:
+        """Note that the upload which was recorded last, if any, has been completed."""
+        self.open = [each for each in self.open if each != self._own]
+
+    def _of(self, entry: OutboxEntry) -> list[BegunUpload]:
+        return [each for each in entry.uploads if (each.target, each.bucket) == self._place]
+
+
 class Replicator:
     """The sender that repeats changes of objects in their replication destinations.
 
@@ -86,6 +132,8 @@ class Replicator:
     async def replicate(self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry) -> bool:
         """Apply one change to the destination bucket, and update the source version's replication status.
 
+        The multipart uploads that earlier attempts have left there are aborted too.
+
         Returns:
             False if the destination refuses the change permanently. True if the change was applied or is no longer
             needed, for example because its version has been deleted.
@@ -93,25 +141,18 @@ class Replicator:
         Raises:
             AmberioError: The attempt failed and must be retried.
         """
-        version = await self._version(path, entry)
-        if version is None or version.current is None:
-            return True
-        source = f"{self._node.cluster_id}/{path.partition('/')[0]}"
-        stamp = Stamp(source, entry.generation, identity_of(version.current))
+        uploads = _Uploads(self._outboxes, path, entry, target.name, destination.name)
+        is_accepted = await self._apply(target, destination, path, entry, uploads)
+        await self._abort(target, destination, path, entry, uploads)
+        return is_accepted
+
+    async def discard(self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry) -> None:
+        """Try once to abort the uploads of a change that is no longer wanted, perhaps because its target is gone."""
+        uploads = _Uploads(self._outboxes, path, entry, target.name, destination.name)
         try:
-            try:
-                await self._repeat(target, destination, stamp, path, entry, version)
-            except ReplicaOutdated as outdated:
-                if outdated.copy is not None:
-                    await self.record(path, entry, "COMPLETED", _place(target, destination) + outdated.copy)
-                elif await self._must_follow(outdated.latest, path, entry):
-                    stamp = stamp._replace(position=outdated.latest.position + 1)
-                    await self._repeat(target, destination, stamp, path, entry, version)
-        except ReplicaRefused as error:
-            log.error("not replicated", path=path, reason=str(error))
-            await self.record(path, entry, "FAILED")
-            return False
-        return True
+            await self._abort(target, destination, path, entry, uploads)
+        except TargetUnavailable as error:
+            log.warning("uploads are left at the destination", path=path, target=target.name, reason=str(error))
 
     async def record(self, path: str, entry: OutboxEntry, status: str, copy: str = "") -> None:
         """Store a replication status, such as "COMPLETED" or "FAILED", in the version that an entry concerns.
@@ -127,6 +168,38 @@ class Replicator:
 
         if entry.applied is not None:
             await amend_version(self._node, path, entry.applied.version, edit)
+
+    async def _abort(
+        self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry, uploads: _Uploads
+    ) -> None:
+        for each in uploads.open:
+            remote = self._remote_of(target, destination, path.partition("/")[2], self._stamp(path, entry, ""))
+            await remote.abort(each.upload_id)
+
+    def _stamp(self, path: str, entry: OutboxEntry, identity: str) -> Stamp:
+        return Stamp(f"{self._node.cluster_id}/{path.partition('/')[0]}", entry.generation, identity)
+
+    async def _apply(
+        self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry, uploads: _Uploads
+    ) -> bool:
+        version = await self._version(path, entry)
+        if version is None or version.current is None:
+            return True
+        stamp = self._stamp(path, entry, identity_of(version.current))
+        try:
+            try:
+                await self._repeat(target, destination, stamp, path, entry, version, uploads)
+            except ReplicaOutdated as outdated:
+                if outdated.copy is not None:
+                    await self.record(path, entry, "COMPLETED", _place(target, destination) + outdated.copy)
+                elif await self._must_follow(outdated.latest, path, entry):
+                    stamp = stamp._replace(position=outdated.latest.position + 1)
+                    await self._repeat(target, destination, stamp, path, entry, version, uploads)
+        except ReplicaRefused as error:
+            log.error("not replicated", path=path, reason=str(error))
+            await self.record(path, entry, "FAILED")
+            return False
+        return True
 
     async def _must_follow(self, latest: Stamp, path: str, entry: OutboxEntry) -> bool:
         """Return whether a change that was rejected as outdated must be sent again, positioned after `latest`.
@@ -157,6 +230,7 @@ class Replicator:
         path: str,
         entry: OutboxEntry,
         version: Head,
+        uploads: _Uploads,
     ) -> None:
         remote = self._remote_of(target, destination, path.partition("/")[2], stamp)
         place, copy = _place(target, destination), attribute(version.attributes, _COPY)
@@ -167,7 +241,9 @@ class Replicator:
                 raise ReplicaRefused("the version has no known copy in the destination")
             await remote.amend(copy.removeprefix(place), entry.event, version, self._lock(version))
         elif not copy:
-            made = await remote.put(await self._encryption.content(path, version), self._lock(version))
+            content = await self._encryption.content(path, version)
+            made = await remote.put(content, self._lock(version), partial(uploads.record, remote))
+            uploads.complete()
             self.sent_bytes[target.name,] += version.size_bytes
             await self.record(path, entry, "COMPLETED", place + made)
 

@@ -5,6 +5,7 @@ import json
 import random
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from unittest.mock import Mock
 
@@ -16,6 +17,8 @@ from msgspec.structs import replace
 from impl.api.s3.api import OTHERS
 from impl.api.s3.remote import S3Remote
 from impl.api.s3.tests.rig import BUCKET, S3Rig
+from impl.api.s3.wire import xml
+from impl.api.s3.wire.requests import CompleteMultipartUpload, CompletePart
 from impl.base.errors import TargetUnavailable
 from impl.config.apis import RuleSettings, TargetSettings
 from impl.origin.definition import Location, Origin
@@ -23,6 +26,7 @@ from impl.origin.exclusive.tier import OriginTier
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message
 from impl.services.jobs.dispatcher import Dispatcher
+from impl.services.jobs.replicator import UPLOADS_MAX
 from impl.services.rules.replication import ORIGINAL_HEADER, STAMP_HEADER
 
 PATH = f"{BUCKET[1:]}/k"
@@ -186,6 +190,88 @@ def test_a_replica_ends_the_uploads_of_its_earlier_attempts_and_no_others(monkey
         assert (after.body, await sites.status()) == (before.body, "COMPLETED")
 
     monkeypatch.setattr("impl.api.s3.remote.PUT_BYTES_MAX", 1)
+    asyncio.run(check())
+
+
+class InterruptedSites(Sites):
+    """Two sites whose link fails after each CreateMultipartUpload, until `is_repaired` is set.
+
+    The target does not get Amberio's own headers, so it behaves like any other S3 store. It answers each
+    AbortMultipartUpload with `abort_status`, unless that is 0.
+    """
+
+    is_repaired = False
+    abort_status = 0
+
+    async def interrupt(self) -> None:
+        """Write an object in parts, and let two attempts to replicate it fail."""
+        await self.open()
+        begun = await self.near.request("POST", f"/{PATH}", "uploads")
+        upload = f"uploadId={begun.text('UploadId')}"
+        etag = (await self.near.request("PUT", f"/{PATH}", f"{upload}&partNumber=1", b"x")).headers["etag"]
+        document = xml.write(CompleteMultipartUpload((CompletePart(1, etag),)))
+        self.version = (await self.near.request("POST", f"/{PATH}", upload, document)).headers["x-amz-version-id"]
+        with pytest.raises(TargetUnavailable):
+            await self.deliver()
+
+    async def uploads(self) -> int:
+        return (await self.far.request("GET", BUCKET, "uploads")).body.count(b"<Upload>")
+
+    async def request(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
+        if method == "DELETE" and self.abort_status:
+            return Reply(self.abort_status, {}, b"")
+        if not (self.is_repaired or url.endswith("?uploads=")):
+            raise TargetUnavailable()
+        standard = {name: value for name, value in headers.items() if not name.startswith("x-amberio-")}
+        return await super().request(target, method, url, standard, body)
+
+
+@pytest.mark.parametrize("deleted", ["nothing", "version", "rule"])
+def test_replication_aborts_its_interrupted_uploads_and_no_others_once_its_target_is_back(deleted: str) -> None:
+    async def check() -> None:
+        await (sites := InterruptedSites()).interrupt()
+        foreign = await sites.far.request("POST", f"/{PATH}", "uploads")
+        assert await sites.uploads() == 3
+        if deleted == "version":
+            await sites.near.request("DELETE", f"/{PATH}", f"versionId={sites.version}")
+        elif deleted == "rule":
+            await sites.near.request("DELETE", BUCKET, "replication")
+        sites.is_repaired = True
+        await sites.deliver()
+        assert deleted != "nothing" or await sites.status() == "COMPLETED"
+        assert await sites.uploads() == 1
+        assert (await sites.far.request("GET", BUCKET, "uploads")).text("UploadId") == foreign.text("UploadId")
+
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize(("status", "left"), [(503, 0), (403, 2)])
+def test_an_abort_is_repeated_if_the_target_is_busy_but_not_if_it_is_denied(status: int, left: int) -> None:
+    async def check() -> None:
+        await (sites := InterruptedSites()).interrupt()
+        sites.is_repaired, sites.abort_status = True, status
+        with suppress(TargetUnavailable):
+            await sites.deliver()
+        assert await sites.status() == "COMPLETED"
+        sites.abort_status = 0
+        await sites.deliver()
+        assert await sites.uploads() == left
+
+    asyncio.run(check())
+
+
+def test_an_outbox_records_only_a_few_uploads_of_a_delivery() -> None:
+    async def check() -> None:
+        await (sites := InterruptedSites()).interrupt()
+        sites.abort_status = 403
+        for _ in range(UPLOADS_MAX):
+            with pytest.raises(TargetUnavailable):
+                await sites.deliver()
+        (entry,) = await sites.near.services.buckets.writers.outboxes.update(PATH)
+        assert len(entry.uploads) == UPLOADS_MAX
+
     asyncio.run(check())
 
 

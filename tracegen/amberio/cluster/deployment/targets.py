@@ -70,7 +70,7 @@ class Targets:
     async def abort_uploads(self) -> None:
         """Abort the multipart uploads that killed nodes have left at the replication store.
 
-        This stands in for the lifecycle rule that the manual asks operators to set.
+        A node may be killed before it has recorded an upload. This stands in for the lifecycle rule that removes it.
         """
         while self._uploads and await self._forward("DELETE", self._uploads[0], {}, b"") is not _UNAVAILABLE:
             del self._uploads[0]
