@@ -72,6 +72,8 @@ class NodeIdentity(msgspec.Struct, frozen=True):
     incarnation: int
     cluster_id: str
     settings: dict[str, str] = {}
+    restored_epoch: int | None = None
+    """The membership epoch of the backup from which the node was restored, if any. Only starting peers ask for it."""
 
 
 class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):

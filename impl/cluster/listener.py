@@ -151,6 +151,7 @@ class PeerListener:
                 dict(self._endpoint.liveness.watermarks_of(node)),
                 not self._is_uninitialised,
                 self._endpoint.version.current if self._has_served else UNDECIDED,
+                self._endpoint.identity.restored_epoch,
             )
             link.send(FrameKind.RESPONSE, request_id, wire.encode(disk_generation))
         else:

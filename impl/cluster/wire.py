@@ -233,6 +233,8 @@ class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
     """Whether the responding node has finished starting, so that its settings are those of the cluster."""
     version: int = 1
     """The responding node's cluster version, or UNDECIDED. Release 0.1 neither sends nor reads this field."""
+    restored_epoch: int | None = None
+    """The membership epoch of the backup from which the responding node was restored, if any. Release 0.1 lacks it."""
 
 
 class FenceDisk(msgspec.Struct, frozen=True, array_like=True):

@@ -16,6 +16,7 @@ slots/<slot>/shards/<name>        the shards of stripes (parts.py)
 striping          says that this node has had stripes, so it maintains them even without a rule (impl/node/erasure)
 membership        the latest membership that the node has recorded (impl/node/topology.py)
 master-keys.json  the fingerprints of the master keys in use, for `amberio doctor` (impl/server/key_record.py)
+restored-epoch    the membership epoch of a restored backup (impl/node/startup/restored_epoch.py)
 joined.json       the configuration that a node has fetched with `join` (impl/server/joining.py)
 audit/            the audit log, on the first disk (impl/services/admin/audit_log.py)
 hot/              the log tier's copy of recent entries, on the first disk (impl/components/logtier/opening.py)
@@ -46,7 +47,17 @@ NEEDS_ORIGIN: Final = "needs-archive"
 JOINED: Final = "joined.json"
 MEMBERSHIP: Final = "membership"
 MASTER_KEYS: Final = "master-keys.json"
-OF_THE_NODE: Final = ("cluster.json", AGREED_SETTINGS, STRIPING, NEEDS_ORIGIN, JOINED, MEMBERSHIP, MASTER_KEYS)
+RESTORED_EPOCH: Final = "restored-epoch"
+OF_THE_NODE: Final = (
+    "cluster.json",
+    AGREED_SETTINGS,
+    STRIPING,
+    NEEDS_ORIGIN,
+    JOINED,
+    MEMBERSHIP,
+    MASTER_KEYS,
+    RESTORED_EPOCH,
+)
 """The names of the files that describe the whole node, and are therefore copied to each of its disks."""
 DISK_TABLE: Final = "disk-table"
 AUDIT: Final = "audit"

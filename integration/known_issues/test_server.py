@@ -13,7 +13,7 @@ from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.procedures.operator import Operator
 from tracegen.amberio.cluster.scripting import expect
 from tracegen.amberio.scenarios.scenario import ClusterShape
-from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
+from tracegen.amberio.targets.incidents.site import IncidentSite
 from tracegen.core.errors import HarnessError
 
 pytestmark = pytest.mark.gate
@@ -71,27 +71,6 @@ def test_a_disk_can_be_added_beside_a_full_disk_without_a_reserve(tmp_path: Path
         return len((await site.operator.call("admin:GetNode", node="n1"))["disks"])
 
     assert simulated(script, tmp_path, TWO_DISKS) == 2
-
-
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="A restore does not notice a change of membership between backups"
-)
-def test_backups_from_before_and_after_a_move_are_refused_or_have_all_objects(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> list[str]:
-        await site.put(*"abcdefgh", size_bytes=1)
-        await site.deployment.back_up("n2")
-        await site.membership.follow("weight n2 3; finalize")
-        await asyncio.sleep(A_WHILE_S)
-        await site.deployment.back_up("n1")
-        try:
-            await site.operator.restore("n1", "n2")
-        except HarnessError as refusal:
-            expect(f"whether `{refusal}` names the cause", "membership" in str(refusal), True)
-            return []
-        await asyncio.sleep(A_WHILE_S)
-        return [path for path in site.bodies if (await site.client.must((200, 404), "GET", path)).status == 404]
-
-    assert simulated(script, tmp_path, ClusterShape(2, 1, 1, slots=8)) == []
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="A new cluster can confirm two sets of settings")

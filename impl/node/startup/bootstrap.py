@@ -201,14 +201,14 @@ class Uninitialised:
         """Ask the other nodes, without a time limit, until the cluster is known to have this node's agreed settings."""
         await self._ask_until(lambda: self.has_agreed_settings)
 
-    async def has_compared(self, within_s: float) -> bool:
+    async def has_compared(self, within_s: float, *, needs_all: bool = False) -> bool:
         """Ask the other nodes for the watermarks that would reveal a rolled-back disk of this node.
 
-        Return True once all nodes have responded, or enough have and the rest refuse connections. Return False if that
-        has not happened after `within_s`. `rolled_back_disks` has the findings.
+        Return True once all nodes have responded. Unless `needs_all` is true, it also suffices that enough have, and
+        that the rest refuse connections. Return False after `within_s`. `rolled_back_disks` has the findings.
         """
         end_s = self._clock.monotonic_s() + within_s
-        while not self._have_all_responded:
+        while not (self._responses.keys() >= set(self._others) if needs_all else self._have_all_responded):
             left_s = end_s - self._clock.monotonic_s()
             if left_s <= 0:
                 return False
@@ -245,6 +245,12 @@ class Uninitialised:
         return sorted(
             node for node, response in self._responses.items() if 0 < response.disk_generation < disk_generation
         )
+
+    @property
+    def restored_epochs(self) -> Mapping[str, int]:
+        """The membership epoch of the backup of each restored member that has responded, by node id."""
+        reported = ((node, self._responses[node].restored_epoch) for node in self._others if node in self._responses)
+        return {node: epoch for node, epoch in reported if epoch is not None}
 
     async def reported_disk_generations(self) -> Collection[int]:
         """Return the latest disk generation of this node that each responding peer knows.

@@ -22,6 +22,7 @@ from impl.node.environment import NodeEnvironment
 from impl.node.rounds import Rounds
 from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
 from impl.node.startup.disks import directories_of, may_do_without, open_by_table, table_of
+from impl.node.startup.restored_epoch import record_epoch, recorded_epoch, require_same_epoch
 from impl.node.startup.settings_record import SettingsRecord
 from impl.node.topology import MembershipRecord
 from impl.protocol.upgrade import OLDEST
@@ -43,6 +44,11 @@ COMPARE_S: Final = 1.0
 """The further time for which a starting node waits for other nodes to report the watermarks of its disks.
 
 The nodes that it needs for a quorum respond sooner, or it could not serve anyway.
+"""
+RESTORED_S: Final = 10.0
+"""The time for which a node waits for all other nodes at its first start after `--restored`, to compare their backups.
+
+A node that comes up later makes the comparison itself.
 """
 
 log = structlog.get_logger(__name__)
@@ -149,7 +155,7 @@ async def open_node(
             "this node keeps its data in memory only, and loses it when it stops",
             disk_generation=store.records.disk_generation,
         )
-    identity = NodeIdentity(node_id, store.records.incarnation, cluster.cluster_id, agreed_values(settings))
+    identity = _identity(start, store, store.records.incarnation)
     return NodeContext(
         settings,
         environment,
@@ -253,10 +259,12 @@ async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
     uninitialised = _uninitialised(start, store)
     try:
         uninitialised.open()
-        if not await uninitialised.has_compared(QUICK_COMPARE_S) or not uninitialised.has_agreed_settings:
+        is_restored = _is_just_restored(store)
+        has_compared = await uninitialised.has_compared(QUICK_COMPARE_S, needs_all=is_restored)
+        if not has_compared or not uninitialised.has_agreed_settings:
             # other nodes may be starting too, and have the same question
             async with start.receive(uninitialised):
-                await uninitialised.has_compared(COMPARE_S)
+                await uninitialised.has_compared(RESTORED_S if is_restored else COMPARE_S, needs_all=is_restored)
                 await uninitialised.agree_on_settings()
         if uninitialised.not_restored:
             others = ", ".join(uninitialised.not_restored)
@@ -264,6 +272,8 @@ async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
                 f"{node_id} was started with --restored, but not {others}: restore all nodes; "
                 f"or empty the disks of {node_id}, and it recovers from the other nodes"
             )
+        if is_restored and (epoch := _restored_epoch(start, store)) is not None:
+            require_same_epoch(node_id, epoch, uninitialised.restored_epochs, start.disks)
         start.versions.append(uninitialised.cluster_version)
         return uninitialised.rolled_back_disks
     finally:
@@ -329,10 +339,25 @@ async def _bootstrap(start: _Startup, store: Store) -> Collection[int]:
             await uninitialised.close()
 
 
+def _identity(start: _Startup, store: Store, incarnation: int) -> NodeIdentity:
+    epoch = _restored_epoch(start, store)
+    return NodeIdentity(start.node_id, incarnation, start.cluster.cluster_id, agreed_values(start.settings), epoch)
+
+
+def _restored_epoch(start: _Startup, store: Store) -> int | None:
+    return recorded_epoch(start.disks) if store.records.is_restored else None
+
+
+def _is_just_restored(store: Store) -> bool:
+    """Return whether this is the node's first start after `--restored`."""
+    records = store.records
+    return records.is_restored and records.incarnation != records.last_incarnation + 1
+
+
 def _uninitialised(start: _Startup, store: Store) -> Uninitialised:
     environment = start.environment
     uninitialised = Uninitialised(
-        NodeIdentity(start.node_id, 0, start.cluster.cluster_id, agreed_values(start.settings)),
+        _identity(start, store, 0),
         start.record.epochs.current,
         start.settings,
         store,
@@ -392,6 +417,7 @@ def accept_copies(
         if not store.records.is_initialised or not start.directories.is_whole:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was restored there; start it without --restored")
         _delete_caches(start)
+        record_epoch(start.disks, start.record.epochs.current.epoch)
         store.records.record_restore(store.records.disk_generation + 1)
 
 
@@ -448,8 +474,7 @@ def _discard_broken_trace(directory: Path, node_id: str, store: Store) -> None:
     That is so after a restore of the cluster, and if a disk is back with events that belong before others which may
     have been verified. Raises ConfigError.
     """
-    records = store.records
-    is_just_restored = records.is_restored and records.incarnation != records.last_incarnation + 1
+    records, is_just_restored = store.records, _is_just_restored(store)
     if is_just_restored or any(events for _, _, events in records.earlier_events()):
         if segments_of(directory, node_id):
             reason = "the cluster was restored" if is_just_restored else "a disk has returned with earlier events"
