@@ -179,6 +179,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it."""
     lists_in_order: bool | None = None
     """Whether the origin lists keys in the order of their bytes, as S3 does, or None if that has not been tested."""
+    omits_empty_folders: bool = False
+    """Whether a test has shown that a list with a delimiter omits a folder whose last object has been deleted."""
     has_md5_etags: bool = False
     """Whether the ETag of a single PUT is the MD5 of its body, unless the origin encrypts it with a key of KMS."""
     upload_bytes_per_s: int = 0
@@ -258,6 +260,11 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
         if self.lists_in_order is None:
             return self.location.endpoint_url is None and not self.location.bucket.endswith("--x-s3")
         return self.lists_in_order and not self.merges_slashes
+
+    @property
+    def lists_exact_folders(self) -> bool:
+        """Whether each common prefix in the origin's lists has an object. Without a test, this is known only of AWS."""
+        return self.lists_like_s3 if self.lists_in_order is None else self.lists_in_order and self.omits_empty_folders
 
     @property
     def unsafe_conditions(self) -> list[str]:

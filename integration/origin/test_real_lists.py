@@ -139,7 +139,7 @@ def test_a_prefix_that_an_exclusive_origin_refuses_is_the_clients_error(store: A
 def test_an_exclusive_bucket_lists_no_folder_that_has_only_delete_markers_at_the_origin(
     store: Any, nodes: Nodes
 ) -> None:
-    """MinIO does list such a folder, so its common prefixes must not be believed."""
+    """MinIO and moto do list such a folder, so their common prefixes must not be believed."""
     origin = filled(store, ["kept/1"])
     with suppress(ClientError):  # Garage has no versioning.
         origin.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
@@ -148,3 +148,12 @@ def test_an_exclusive_bucket_lists_no_folder_that_has_only_delete_markers_at_the
     bucket = attach(nodes, origin, "write_back")
     bucket.admin("POST cache/invalidate", prefix="")
     assert names(bucket.clients[0], Delimiter="/") == ["kept/"]
+
+
+@pytest.mark.parametrize("store", ["moto", "minio"], indirect=True)
+def test_a_store_without_versioning_gets_the_delimiter_of_an_exclusive_bucket(store: Any, nodes: Nodes) -> None:
+    bucket = attach(nodes, filled(store, ["a/1", "a/2"]), "write_back")
+    bucket.admin("POST cache/invalidate", prefix="")
+    assert names(bucket.clients[0], Delimiter="/") == ["a/"]
+    bucket.origin.put("site/a/3")
+    assert names(bucket.clients[0]) == ["a/1", "a/2", "a/3"], "the first list has cached no key inside the folder"

@@ -70,7 +70,7 @@ class DirectoryBucket:
     async def list_objects(
         self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
     ) -> OriginPage:
-        assert not is_grouped, "only a store that lists like S3 is asked for common prefixes"
+        assert not is_grouped, "a directory is never asked for common prefixes"
         return await self.sample_objects(prefix, after, limit)  # A directory omits nothing.
 
     async def list_folders(self, prefix: str) -> Sequence[str]:

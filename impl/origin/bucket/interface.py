@@ -285,7 +285,7 @@ class OriginBucket(Protocol):
         (`Cursors.page`), and must be false if a decision rests on the absence of a key. The page may come from a
         listing that began up to `max_age_s` ago, as that method explains.
 
-        If `is_grouped` is true, the request has the delimiter `/`. The origin must then be one that `lists_like_s3`.
+        If `is_grouped` is true, the request has the delimiter `/`. The origin must not be a directory then.
         """
         ...
 

@@ -14,7 +14,7 @@ from xml.sax.saxutils import escape
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, NegativeResponse, NotAtOrigin, OriginError, OriginThrottled
+from impl.base.errors import AmberioError, NegativeResponse, NotAtOrigin, OriginError, OriginRefused, OriginThrottled
 from impl.origin.client.client import DENIALS, OriginClient
 from impl.origin.client.link import PROBE
 from impl.origin.client.listing import read_listing
@@ -61,8 +61,8 @@ async def write_denial(client: OriginClient) -> OriginError | None:
 async def probe(client: OriginClient, token: str) -> Origin:
     """Test an origin with temporary objects, and return its record with the results filled in.
 
-    The test shows which conditions the origin ignores, whether it treats keys as paths, in which order it lists them,
-    and whether its ETags are MD5s. It also sets a missing `exclusive_since_ms`. A read-only origin is only listed.
+    The test shows which conditions the origin ignores, whether it treats keys as paths, how it lists them, and whether
+    its ETags are MD5s. It also sets a missing `exclusive_since_ms`. A read-only origin is only listed.
     `token` names the temporary objects, and must be unique.
 
     Raises:
@@ -85,6 +85,7 @@ async def probe(client: OriginClient, token: str) -> Origin:
         if not origin.is_shared and not origin.exclusive_since_ms:
             origin = replace(origin, exclusive_since_ms=await trial.modified_at_ms())
         origin = replace(origin, lists_in_order=await trial.lists_in_order())
+        origin = replace(origin, omits_empty_folders=await trial.omits_empty_folders())
         merges_slashes = not await trial.keeps_keys_apart()
         return replace(origin, merges_slashes=merges_slashes, ignored_conditions=await trial.ignored_conditions())
     finally:
@@ -98,6 +99,7 @@ class _Trial:
         self._written: dict[tuple[str, str], None] = {}
         """The keys that were written, each with the id of a version or ""."""
         self.key = key
+        self._folder = f"{key}-order/"
         self.etag = ""
         """The ETag of the object that `write` has made."""
 
@@ -117,12 +119,16 @@ class _Trial:
 
     async def lists_in_order(self) -> bool:
         """Return whether the origin lists `a.b` before `a/b`. A store that walks a tree of directories may not."""
-        start, keys = self._location.prefix, [f"{self.key}-order/{name}" for name in ("a.b", "a/b", "b")]
-        for key in (keys[1], keys[2], keys[0]):  # The order of writing must not pass for the order of bytes.
-            await self._call(_put(key, _BODY))
-        query = {"list-type": "2", "encoding-type": "url", "prefix": f"{start}{self.key}-order/"}
-        _, document = await self._client.call(OriginRequest("GET", None, query))
-        return [*read_listing(document).names] == [start + key for key in keys]
+        for name in ("a/b", "b", "a.b"):  # The order of writing must not pass for the order of bytes.
+            await self._call(_put(self._folder + name, _BODY))
+        return await self._listed({}) == ["a.b", "a/b", "b"]
+
+    async def omits_empty_folders(self) -> bool:
+        """Return whether a folder leaves a list with its last object. Call this after `lists_in_order`."""
+        with suppress(OriginRefused):
+            is_deleted = await self.is_executed(OriginRequest("DELETE", self._folder + "a/b"))
+            return is_deleted and await self._listed({"delimiter": "/"}) == ["a.b", "b"]
+        return False
 
     async def keeps_keys_apart(self) -> bool:
         """Return whether keys that differ only as the spellings of a path do are different objects.
@@ -183,6 +189,13 @@ class _Trial:
                 response, _ = await self._client.call(OriginRequest("DELETE", key, query))
                 if not version and response.headers.get("x-amz-delete-marker") == "true":  # Versioning is suspended.
                     await self._client.call(OriginRequest("DELETE", key, {"versionId": "null"}))
+
+    async def _listed(self, arguments: dict[str, str]) -> list[str]:
+        """Return the names in the test's folder, in the origin's order."""
+        prefix = self._location.prefix + self._folder
+        query = {"list-type": "2", "encoding-type": "url", "prefix": prefix, **arguments}
+        _, document = await self._client.call(OriginRequest("GET", None, query))
+        return [name.removeprefix(prefix) for name in read_listing(document).names]
 
     async def _writes(self, operation: str, key: str, condition: dict[str, str]) -> bool:
         if operation == "PutObject":

@@ -117,11 +117,11 @@ class Overlay:
     async def grouped_page(self, prefix: str, limit: int, after: str | None) -> Listing | None:
         """Return a page for ListObjects with the delimiter `/`, in which the path of a folder represents its objects.
 
-        Returns None unless the prefix has one origin, and that lists like S3. A store that keeps keys as files, such as
-        MinIO or SeaweedFS, may list a folder whose last object has been deleted. The errors are those of `page`.
+        Returns None unless the prefix has exactly one origin, and that origin `lists_exact_folders`. The errors are
+        those of `page`.
         """
         tier = self._lookup.known.tier_of(await self._resolver.route(prefix))
-        if tier is None or not tier.origin.lists_like_s3:
+        if tier is None or not tier.origin.lists_exact_folders:
             return None
         query = ListQuery(prefix, limit, after, is_abridged=True)
         return await self._merged(partial(self._grouped_range, await self._sources(prefix), prefix), query)

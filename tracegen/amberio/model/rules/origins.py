@@ -245,6 +245,7 @@ def _shown(name: str, origin: Attachment) -> Document:
         "attached_ms": ANY,
         "has_md5_etags": ANY,
         "lists_in_order": OneOf((None, True)),
+        "omits_empty_folders": ANY,
         **{
             each: OneOf((None, value)) if value == _DEFAULTS[each] else value for each, value in origin.settings.items()
         },
