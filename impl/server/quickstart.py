@@ -62,6 +62,7 @@ initial_cluster:
   nodes:
 {nodes}
 auth: {{cluster_secret: {secret}}}
+registry: {{namespace: {namespace}}}
 s3: {{credentials_file: {keys}}}
 logging: {{level: warning}}
 trace: {{enabled: {trace}, directory: {traces}}}
@@ -203,6 +204,8 @@ def greeting(trial: TrialDirectory) -> str:
 def configuration_text(directory: Path, file: Path, options: QuickstartOptions) -> str:
     """Return the YAML configuration of a new trial cluster, with a random secret and currently free ports.
 
+    The namespace is random too, so that the cluster's id differs from that of every other trial cluster.
+
     Raises:
         ConfigError: The host is not an address of this machine, or the ports are not available.
     """
@@ -219,6 +222,7 @@ def configuration_text(directory: Path, file: Path, options: QuickstartOptions) 
         file=file,
         nodes=nodes,
         secret=secret,
+        namespace=f"amberio-{secrets.token_hex(8)}",
         cache_bytes=CacheSettings().size_bytes,
         keys=_quoted(directory / "keys.yaml"),
         trace=json.dumps(bool(options.trace)),

@@ -7,6 +7,7 @@ import pytest
 
 from impl.base.errors import ConfigError
 from impl.config.cluster import Replication
+from impl.server.configuration import wanted_cluster
 from impl.server.quickstart import QuickstartOptions, greeting, outlook, prepare
 
 
@@ -19,6 +20,11 @@ def test_two_servers_find_a_port_each_and_keep_it(tmp_path: Path) -> None:
         with socket.create_server(("127.0.0.1", port)):
             assert prepare(tmp_path / "c", QuickstartOptions()).settings.nodes[0].bind_addr.port > port
             assert prepare(tmp_path / "a b$'\"", QuickstartOptions()) == first
+
+
+def test_two_trial_clusters_have_different_ids(tmp_path: Path) -> None:
+    first, second = (wanted_cluster(prepare(tmp_path / name, QuickstartOptions()).settings) for name in "ab")
+    assert first != second
 
 
 REFUSED = (
