@@ -5,7 +5,6 @@ neither the protocols of clients nor how a path is stored.
 """
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from functools import partial
 
 from impl.base.errors import InvalidArgument
 from impl.base.model import (
@@ -59,7 +58,7 @@ class Node:
         self._random = context.random
         self.load = context.load
         self.flusher = Flusher(self, store.apply_internal)
-        self._change = partial(VersionLoader(self).apply, propose=self._apply)
+        self._loader = VersionLoader(self)
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
         """Return the slot of a path, and the replica set of that slot."""
@@ -320,6 +319,10 @@ class Node:
         """
         _check_limit(limit)
         return await self._store.list_objects(prefix, limit, after, is_grouped)
+
+    async def _change(self, path: str, change: Write) -> Written:
+        """Apply a change. If it needs versions that have left the head, load those and try again."""
+        return await self._loader.apply(path, change, self._apply)
 
     async def _apply(self, path: str, change: Write) -> Written:
         result, outcome, replicas = await self._store.apply(path, change)

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from html import unescape
-from itertools import chain
 from typing import Final
 from urllib.parse import quote, urlsplit
 from xml.etree.ElementTree import Element
@@ -141,7 +140,7 @@ def parse(document: bytes) -> Element:
         raise OriginUnavailable(f"the origin's response is no valid XML: {error}") from None
     level = [root]
     for _ in range(DEPTH_MAX):
-        level = [*chain.from_iterable(filter(len, level))]
+        level = [child for parent in level if len(parent) for child in parent]
     if level:
         raise OriginUnavailable("the origin's response is nested more deeply than any of S3")
     if max(map(len, map(str.strip, root.itertext())), default=0) > TEXT_CHARS_MAX:

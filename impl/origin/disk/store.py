@@ -105,7 +105,7 @@ class CacheStore:
         several pages. If `is_hit` is true, eviction counts the read as a use of the pages.
         """
         if stop - name.start > self._advanced.cache_page_bytes:
-            found = await self._run(partial(CacheFile.read, name=name, stop=stop), {})
+            found = await self._run(partial(CacheFile.read, name=name, stop=stop), dict[Name, bytes]())
         elif (page := self._recent.get(name)) is not None:
             self._recent.move_to_end(name)
             found = {name: page}
