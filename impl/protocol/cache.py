@@ -175,8 +175,9 @@ class Observation(msgspec.Struct, frozen=True, array_like=True):
         source: The kind of response. A "list" renews the known headers of the objects that it shows. An "object" is the
             response about one key, which the checker compares with the origin's log.
         folders: The folders that contain at least one object.
-        is_exclusive: Whether the origin is in an exclusive mode. Its entries apply only to keys without a register, so
-            a folder contradicts no absence: the cluster may have shipped the folder's objects itself.
+        is_exclusive: Whether this is the response of an origin in an exclusive mode. Its folders and absences then do
+            not contradict each other: the cluster's own changes are published before their registers are forgotten, and
+            those of other writers need to show only after the TTL.
     """
 
     facts: list[Fact]

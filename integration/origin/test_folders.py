@@ -85,3 +85,35 @@ async def test_a_folder_that_the_cluster_has_shipped_can_still_be_listed_in_an_o
     assert site.origin.requests["list_objects"]
     site.origin.faults.outage = "refuses"
     expect("the keys", await listed(site, ""), ["a/1", "new/1"])
+
+
+@with_origin("a/1", "b/1")
+async def test_a_search_for_missing_keys_leaves_the_folders_listed_in_an_outage(site: IncidentSite) -> None:
+    expect("the first list", await listed(site), ["a/", "b/"])
+    await site.client.must(404, "HEAD", "/edge/a/")
+    await site.client.must(404, "HEAD", "/edge/a/2")
+    expect("a list inside a folder", await listed(site, "prefix=b%2F2"), [])
+    site.origin.faults.outage = "refuses"
+    expect("the list in the outage", await listed(site), ["a/", "b/"])
+
+
+@with_origin("a/1", "b/1")
+async def test_a_folder_that_another_writer_has_emptied_stays_away(site: IncidentSite) -> None:
+    expect("the first list", await listed(site), ["a/", "b/"])
+    site.origin.fake_bucket.delete_object("edge/a/1", None)
+    await asyncio.sleep(TTL_S)
+    expect("the list after the TTL", await listed(site), ["b/"])
+    await site.client.must(404, "HEAD", "/edge/a/2")
+    await write(site, "PUT", "c")
+    expect("the list after a miss in the folder", await listed(site), ["b/", "c"])
+
+
+@with_origin(*(f"{folder}/{name}" for folder in range(10) for name in "ab"))
+async def test_folders_with_tombstones_are_looked_into_only_once(site: IncidentSite) -> None:
+    await write(site, "DELETE", *(f"{folder}/a" for folder in range(10)))
+    folders = [f"{folder}/" for folder in range(10)]
+    expect("the first list", await listed(site), folders)
+    await asyncio.sleep(TTL_S)
+    site.origin.requests.clear()
+    expect("the list after the TTL", await listed(site), folders)
+    expect("its requests", site.origin.requests["list_objects"], 2)

@@ -125,7 +125,7 @@ class KnownKeys:
         """Return the result of a lookup at the origin, after publishing it if it is None (spec: Observe)."""
         exchange = await self._try_note(tier, only(key := tier.relative_key(path)))
         if (found := await ask()) is None:
-            await self._try_publish(exchange, Observation.of_keys({key: MISSING}))
+            await self._try_publish(exchange, replace(Observation.of_keys({key: MISSING}), is_exclusive=True))
         return found
 
     async def record_page(
@@ -149,6 +149,7 @@ class KnownKeys:
         """List a page at the origin for the index, and return it. No client may see the result. Raises AmberioError."""
         exchange = await self._index.note(tier.id, [query.keys], "background")
         page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
+        seen = replace(seen, is_exclusive=True)
         await self._index.publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen)
         return page
 

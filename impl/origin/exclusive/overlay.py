@@ -21,6 +21,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from impl.base import concurrency
 from impl.base.errors import InvalidArgument, ObjectRefused, OriginUnavailable
 from impl.base.model import (
     BUCKETS_START,
@@ -168,12 +169,18 @@ class Overlay:
         """Return the same as `_indexed_range`, but with one head or entry for each folder that has an object."""
         own, entries, end = await self._indexed_range(sources, prefix, False, rows, after, is_grouped=True)
         heads = dict(own.items)
-        for path, head in own.items:
-            if head.deleted and path == _folder_of(prefix, path) and (end is None or path <= end):
-                entries.pop(path, None)
-                inside = await self.page(*ListQuery(path, 1, None, is_abridged=True), uses_index=True)
-                for _, first in (inside or await self._lister.page(path, 1, None, False)).items:
-                    heads[path] = first
+
+        async def look_into(folder: str) -> None:
+            """Replace a folder's tombstone with any live head. An expired entry suffices, unless it shows none."""
+            entries.pop(folder, None)
+            for renews in (False, True):
+                inside = partial(self._indexed_range, sources, folder, False, renews=renews)
+                for _, first in (await self._merged(inside, ListQuery(folder, 1, None, is_abridged=True))).items:
+                    heads[folder] = first
+                    return
+
+        deleted = (path for path, head in own.items if head.deleted and (end is None or path <= end))
+        await concurrency.each(look_into, [path for path in deleted if path == _folder_of(prefix, path)])
         return Listing(list(heads.items()), own.next_after), entries, end
 
     async def _indexed_range(
@@ -185,8 +192,12 @@ class Overlay:
         after: str | None,
         *,
         is_grouped: bool = False,
+        renews: bool = True,
     ) -> _Range:
-        """Return the same as `_range`, but from the index if possible (spec: ReadIndex of IndexedLookup.tla)."""
+        """Return the same as `_range`, but from the index if possible (spec: ReadIndex of IndexedLookup.tla).
+
+        If `renews` is false, the index is used even if its entries have expired.
+        """
         ask_origin = partial(self._range, sources, prefix, with_older, rows, after, is_read=current_read() is not None)
         known = self._lookup.known
         tier = known.tier_of(route := await self._resolver.route(prefix))
@@ -197,7 +208,7 @@ class Overlay:
         found, is_due = await known.page(tier, query)
         if found is None:
             return await ask_origin(query)
-        if is_due and (refreshed := await known.refresh(ask_origin(query))):
+        if is_due and renews and (refreshed := await known.refresh(ask_origin(query))):
             return refreshed
         decided = {path for path, head in own.items if decides(route, head)}
         entries = {path: each for path, each in (await self._visible(tier, found)).items() if path not in decided}
@@ -312,9 +323,9 @@ class Overlay:
             for path, (tier, entry) in entries.items()
             if is_abridged and tier.bucket and not await self._needs_lookup(tier, path, entry, opaque)
         }
-        left, concurrency = [path for path in entries if path not in heads], self._settings.advanced.job_concurrency
-        for first in range(0, len(left), concurrency):
-            batch = left[first : first + concurrency]
+        left, size = [path for path in entries if path not in heads], self._settings.advanced.job_concurrency
+        for first in range(0, len(left), size):
+            batch = left[first : first + size]
             lookups = (self._lookup.listed(entries[path][0], path) for path in batch)
             for path, head in zip(batch, await asyncio.gather(*lookups, return_exceptions=True), strict=True):
                 if isinstance(head, BaseException):

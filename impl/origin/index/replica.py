@@ -241,7 +241,10 @@ class IndexReplica:
                     table.install([fact for fact, installs in pieces if installs], note, is_list=is_list)
                 for fact in (fact for fact, installs in pieces if not installs):
                     lacking += map(only, table.reconcile(fact, is_list=is_list))
-                table.forget_folders(seen.facts)
+                if seen.is_exclusive:
+                    table.forget_covered_folders(seen.facts)
+                else:
+                    table.forget_folders(seen.facts)
                 for folder in map(below, seen.folders):
                     # Any absence may hide the object for which the origin has listed the folder.
                     if not seen.is_exclusive and table.has_only_absences(folder):

@@ -104,6 +104,13 @@ class IndexTable:
             for folder in self._starting_in(keys, FOLDER):
                 self._delete(folder, FOLDER)
 
+    def forget_covered_folders(self, facts: Iterable[Fact]) -> None:
+        """Delete the entries of only those folders about all of whose keys these facts say something."""
+        for keys in union(facts):
+            for folder in self._starting_in(keys, FOLDER):
+                if below(folder.start).stop <= keys.stop:
+                    self._delete(folder, FOLDER)
+
     def add_folder(self, folder: str, note: Note) -> None:
         """Record that a folder has an object."""
         self._put(Entry(folder, next_key(folder), ABSENT, note), kind=FOLDER)
