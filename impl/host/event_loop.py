@@ -11,7 +11,7 @@ YOUNG_OBJECTS_MAX: Final = 10_000
 
 With the default of 700, each page of a listing would trigger several collections, although it creates no cycles.
 """
-SWITCH_INTERVAL_S: Final = 0.0005
+SWITCH_INTERVAL_S: Final = 0.001
 """The longest time for which a thread keeps the interpreter lock while another one waits for it.
 
 A request needs the lock several times. With the default of 5 ms, it would wait that long each time for a thread that
