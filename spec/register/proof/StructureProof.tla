@@ -90,7 +90,7 @@ LEMMA ProposeAdds ==
 <1>2. HasPromises(c, Q, used[c])
   BY <1>1, ReadQuorumsBlock DEF Structure, Durable, NodesOK, ClaimedOnce, Propose, HasPromises, Proposals
 <1>3. IsHead(Found(c, Q)) BY <1>2, Finding DEF IsHeadOf
-<1>4. IsHead(Apply(change, Found(c, Q))) BY <1>3, ApplyCountsGenerations DEF CountsGenerations
+<1>4. IsHead(Apply(change, Found(c, Q))) BY <1>3, ApplyCountsGenerations, Zenon DEF CountsGenerations
 <1> QED BY <1>1, <1>2, <1>4, Adding DEF Propose, Adds, Proposals, HasPromises, IsBallot
 
 (* Rejoin proposes what it found anew, unless that is nothing or a write quorum holds it. *)
