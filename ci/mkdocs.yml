@@ -26,6 +26,7 @@ nav:
   - Getting started:
       - Your first verdict and spec: tutorial/first-spec.md
       - Verify your own protocol: tutorial/consensus.md
+      - Find bugs in a Raft library: tutorial/search.md
       - Find a bug in an application on S3: tutorial/application.md
       - Start a server: tutorial/quickstart.md
       - Run three nodes: tutorial/cluster.md
@@ -40,6 +41,7 @@ nav:
   - How-to guides:
       - Test a system:
           - Test your own system under faults: verify/systems.md
+          - Search a system for bugs: verify/search.md
           - Check a history without a spec: verify/histories.md
           - Write traces from your program: verify/emitters.md
           - Run an existing trace module: verify/trace-modules.md

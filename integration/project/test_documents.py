@@ -36,6 +36,13 @@ def test_functions_are_defined_where_documents_place_them(document: Path) -> Non
             assert re.search(rf"^ *(async )?(def|class) {part}\b", source, re.MULTILINE), f"{file} has no {name}"
 
 
+def test_the_navigation_of_the_website_has_every_page_of_the_manual() -> None:
+    """`make dist` fails without this, and the gate does not build the website."""
+    navigation = (ROOT / "ci/mkdocs.yml").read_text(encoding="utf-8").partition("\nnav:\n")[2]
+    pages = {str(page.relative_to(ROOT / "docs")) for page in (ROOT / "docs").rglob("*.md")}
+    assert set(re.findall(r"\S+\.md$", navigation, re.MULTILINE)) == pages
+
+
 def test_each_alert_links_to_a_runbook_of_its_own_and_each_runbook_has_an_alert() -> None:
     urls, runbooks = runbook_urls(), sections(RUNBOOKS)
     assert urls == {alert: f"{RUNBOOKS}#{alert.lower()}" for alert in urls}
