@@ -99,10 +99,11 @@ def as_ours(head: Head, seen: Seen) -> Seen:
 
     `head` must have been read after the probe. The object's label alone is not proof, because it may come from another
     cluster of the same name, or have been copied with an object. Only chosen heads are shipped, so a genuine label
-    names a write that the head remembers, or one that is too old to be remembered.
+    names a write that the head remembers. If the write is too old to be remembered, the label must at least have been
+    made for this key.
     """
     is_recent = any((each.generation, write_of(each)) == (seen.generation, seen.write) for each in head.recent)
-    is_older = len(head.recent) == RECENT_WRITES_MAX and seen.generation < head.recent[0].generation
+    is_older = len(head.recent) == RECENT_WRITES_MAX and 0 < seen.labelled < head.recent[0].generation
     began = head.blind_since if head.blind_since <= head.generation else 0  # earlier releases kept a time there
     if seen.generation >= began and (is_recent or (is_older and seen.etag != head.origin_etag)):
         return seen

@@ -60,7 +60,7 @@ def written(times: int, by: str = "w") -> list[Head]:
 
 
 def shipped(head: Head) -> Seen:
-    return Seen(True, head.generation, "same", "", write_of(head.recent[-1]))
+    return Seen(True, head.generation, "same", "", write_of(head.recent[-1]), labelled=head.generation)
 
 
 @given(st.integers(1, 40))
@@ -69,6 +69,13 @@ def test_only_an_object_that_was_neither_looked_up_nor_shipped_is_a_conflict(tim
     for seen in (NOTHING, Seen(True, 0, "found"), *map(shipped, own)):
         assert not is_conflict(own[-1], as_ours(own[-1], seen))
     assert is_conflict(own[-1], as_ours(own[-1], Seen(True, 0, "same")))
+
+
+@given(st.integers(1, 40))
+def test_an_object_with_the_label_of_another_key_is_a_conflict_at_any_generation(times: int) -> None:
+    head = written(times)[-1]
+    for other in written(times, by="other")[1:]:
+        assert is_conflict(head, as_ours(head, msgspec.structs.replace(shipped(other), labelled=0)))
 
 
 def test_an_object_shipped_by_an_earlier_release_is_recognised_as_our_own() -> None:
