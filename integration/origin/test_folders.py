@@ -101,8 +101,8 @@ async def test_a_search_for_missing_keys_leaves_the_folders_listed_in_an_outage(
 async def test_a_folder_that_another_writer_has_emptied_stays_away(site: IncidentSite) -> None:
     expect("the first list", await listed(site), ["a/", "b/"])
     site.origin.fake_bucket.delete_object("edge/a/1", None)
-    await asyncio.sleep(TTL_S)
-    expect("the list after the TTL", await listed(site), ["b/"])
+    await site.client.must(200, "GET", "/edge?delimiter=%2F", **{"Cache-Control": "no-cache"})
+    expect("the list after a fresh one", await listed(site), ["b/"])
     await site.client.must(404, "HEAD", "/edge/a/2")
     await write(site, "PUT", "c")
     expect("the list after a miss in the folder", await listed(site), ["b/", "c"])
