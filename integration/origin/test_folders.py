@@ -97,17 +97,6 @@ async def test_a_search_for_missing_keys_leaves_the_folders_listed_in_an_outage(
     expect("the list in the outage", await listed(site), ["a/", "b/"])
 
 
-@with_origin("a/1", "b/1")
-async def test_a_folder_that_another_writer_has_emptied_stays_away(site: IncidentSite) -> None:
-    expect("the first list", await listed(site), ["a/", "b/"])
-    site.origin.fake_bucket.delete_object("edge/a/1", None)
-    await site.client.must(200, "GET", "/edge?delimiter=%2F", **{"Cache-Control": "no-cache"})
-    expect("the list after a fresh one", await listed(site), ["b/"])
-    await site.client.must(404, "HEAD", "/edge/a/2")
-    await write(site, "PUT", "c")
-    expect("the list after a miss in the folder", await listed(site), ["b/", "c"])
-
-
 @with_origin(*(f"{folder}/{name}" for folder in range(10) for name in "ab"))
 async def test_folders_with_tombstones_are_looked_into_only_once(site: IncidentSite) -> None:
     await write(site, "DELETE", *(f"{folder}/a" for folder in range(10)))

@@ -256,6 +256,19 @@ def test_a_slow_list_does_not_bring_back_a_folder_that_was_emptied(replica: Repl
     asyncio.run(run({"a/1": Description("etag")}, PageQuery("", "", 10, is_grouped=True)))
 
 
+def test_a_folder_that_an_exclusive_origin_no_longer_lists_stays_away(replica: Replica) -> None:
+    async def run(top: PageQuery) -> None:
+        for seen in (
+            listed({"a/1": Description("etag")}, top).observation(top),
+            listed({}, top).observation(top),
+            Observation.of_keys({"a/2": ABSENT}),  # A search for folders stops at this entry.
+        ):
+            await replica.publish(await replica.noted(replace(seen, is_exclusive=True)))
+        assert await page_of(top, replica) == listed({}, top)
+
+    asyncio.run(run(PageQuery("", "", 10, is_grouped=True)))
+
+
 def test_an_eviction_is_synced_before_its_key_changes(replica: Replica) -> None:
     """Otherwise a power cut could undo both, and bring back the old entry."""
     statements: list[str] = []
