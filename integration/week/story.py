@@ -110,6 +110,13 @@ def upgrade(week: Week) -> None:
     week.terminal.follow(procedure, "Then finalize")
 
 
+@step(is_needed=True)
+def begin_to_encrypt(week: Week) -> None:
+    """Let boto3 encrypt half of its objects. The upgrade comes first, because it loses those of release 0.1."""
+    (client,) = (each for each in week.clients if isinstance(each, Boto3))
+    client.may_encrypt = True
+
+
 # -- Wednesday
 
 
