@@ -95,11 +95,15 @@ def test_an_encrypted_upload_is_sent_once_and_its_object_is_enough_to_read_it(
     assert body[:100] not in (bucket.origin.get("k") or body) and not has_uploads(bucket)
     kinds = nodes.request(f"GET /_admin/v1/durability/object?path={bucket.name}/k").json["kinds"]
     assert [kind for kind, of in kinds.items() if of["damaged"] or of["unchecked"]] == []
-    bucket.origin.copy_object(Key="copy", CopySource=f"{bucket.origin.bucket}/k")
     bucket.evict_all()
-    for key in ("k", "copy"):
-        assert encrypting.read(s3, at | {"Key": key}, mode, IfMatch=etag) == body
+    assert encrypting.read(s3, at, mode, IfMatch=etag) == body
+    shipped = bucket.origin.get_object(Key="k")
     bucket.clients[2].put("k", b"the cluster knows its own object")
+    nodes.json("origin", "detach", bucket.name, "--objects", "abandon")
+    bucket.clients[0].delete_object(Key="k")
+    bucket.origin.put("other/k", shipped["Body"].read(), Metadata=shipped["Metadata"])
+    bucket.admin("PUT origin", **bucket.settings("other/"), mode="write_through")
+    assert encrypting.read(s3, at, mode, IfMatch=etag) == body
 
 
 @pytest.mark.deep
