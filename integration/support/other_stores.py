@@ -47,7 +47,7 @@ def seaweedfs(home: Path, key_id: str, secret: str, copies: int = 1) -> Iterator
     weed = from_conda_forge("weed", "seaweedfs")
     names = [f"{part}.port{end}" for part in ("master", "volume", "filer", "s3") for end in ("", ".grpc")]
     ports = dict(zip(names, free_ports(len(names)), strict=True))
-    command = [weed, "server", f"-dir={home}", "-ip=127.0.0.1", "-s3", "-s3.port.iceberg=0", "-volume.max=100"]
+    command = [weed, "server", f"-dir={home}", "-ip=127.0.0.1", "-s3", "-s3.port.iceberg=0", "-volume.max=1000"]
     command += [
         "-master.volumeSizeLimitMB=1024",
         "-master.peers=none",
