@@ -22,6 +22,7 @@ from checker.errors import CannotCheck
 from checker.trace.checkpoint import End, Followed, ReplayCheckpoint
 from checker.trace.load import COMMON_FIELDS, Event, TraceFile, Traces, spelled, trace_files
 from checker.trace.manifest import Manifest
+from checker.trace.mapping import extract
 from checker.trace.slots import in_slots
 from checker.trace.states import State, pruned, shape_of_state
 
@@ -325,9 +326,9 @@ class Piece(Traces):
         """Return the values in the fields of these events, grouped by domain."""
         named: dict[str, set[object]] = {domain: set() for domain in self._manifest.domains}
         for line in lines:
-            record = line.record()
-            for field, domain in self._manifest.kinds[line.kind].fields.items():
-                named[domain].add(tuple(value) if isinstance(value := record[field], list) else value)
+            kind = self._manifest.kinds[line.kind]
+            for field, value in extract(line.record(), kind.sources).items():
+                named[kind.fields[field]].add(tuple(value) if isinstance(value, list) else value)
         return named
 
 
