@@ -87,6 +87,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
     nodes.allow_rules()
     with prometheus(tmp_path, jobs) as url, running(nodes), running(logged), search.served(f"127.0.0.1:{port}"):
         logged.client().create_bucket(Bucket="logged")
+        nodes.attach_a_cache()
         nodes.set_rules()
         end_s = time.monotonic() + TIMEOUT_S
         while empty and time.monotonic() < end_s:

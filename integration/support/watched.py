@@ -48,7 +48,7 @@ class WatchedNodes(GrpcNodes):
         }
         often = ("every_s", "parts_every_s", "tombstones_every_s", "tombstone_grace_s")
         healing = dict.fromkeys(often, 0.5) | {"parts_grace_s": 3, "scrub_bytes_per_s": 4 * PART_BYTES}
-        return {"archive": archive, "cache": {"size_bytes": 1}, "healing": healing}
+        return {"archive": archive, "cache": {"size_bytes": PART_BYTES // 5}, "healing": healing}
 
     def work(self) -> None:
         """Send a few gRPC and S3 requests, which create the object `bucket/large` and include one failing GET."""
@@ -95,15 +95,22 @@ class WatchedNodes(GrpcNodes):
         for _ in range(SAMPLE_EVERY):
             s3.head_bucket(Bucket="bucket")
 
-    def use_the_cache(self) -> None:
-        """Read the object that `work` has written through a caching bucket named `cached`.
+    def attach_a_cache(self) -> None:
+        """Attach a bucket named `cached` to the cluster's own bucket `bucket`, and pin an empty prefix in it.
 
-        If necessary, `cached` is first attached to the cluster's own bucket `bucket` as its origin.
+        Call this method before any write, because unshipped objects leave no space for a pin in the small cache.
         """
+        self.grpc().call("CreateBucket", bucket={"name": "bucket"})
         key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"]}
         origin = {"url": "s3://bucket", "endpoint_url": f"http://127.0.0.1:{self.ports['n2']}", **key}
         root = {"Authorization": f"Bearer {ROOT_KEY['token']}"}
-        self.ask("n1", "PUT", "/_admin/v1/buckets/cached/origin", json.dumps(origin).encode(), root)
+        for method, path, body in (("PUT", "origin", origin), ("POST", "cache/pin", {"prefix": "empty/"})):
+            reply = self.ask("n1", method, f"/_admin/v1/buckets/cached/{path}", json.dumps(body).encode(), root)
+            assert reply.status == 200, reply.body
+
+    def use_the_cache(self) -> None:
+        """Read the object that `work` has written through the bucket of `attach_a_cache`."""
+        root = {"Authorization": f"Bearer {ROOT_KEY['token']}"}
         assert self.ask("n1", "GET", "/cached/large", b"", root).status == 200
 
     def use_a_volume(self) -> None:
