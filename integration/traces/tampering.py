@@ -357,6 +357,7 @@ INVISIBLE: Final = {
     "put (refused): another sha256": "a body that was never kept",
     "get (ok): another condition": "a condition on a path at which there was nothing to hold it against",
     "*: another imports": "of a put: it only allows older versions to appear later, and none does",
+    "Start: another cluster_version": "only the replay of upgrades reads it, and test_audits.py alters it there",
     "List: doubled": "a node may list more often than clients ask",
     "Scan: dropped": "only one that no page of a client's list needed",
     "Scan: doubled": "a replica may be asked twice",
