@@ -123,6 +123,22 @@ def scripted_log_tier(folder: Path) -> Path:
     return log
 
 
+def scripted_former_origin(folder: Path) -> Path:
+    """Write a trace in which one node alone empties a former origin. In a real run, the nodes cover for each other."""
+    section = {"name": "settings", "number": 1, "content": "a", "digest": "saved"}
+    read = {"sequence": 1, "sections": [section], "is_rewound": False, "at_origin": {"etag": "1"}}
+    steps: list[dict[str, object]] = [
+        {"event": "ReadManifest", "checkpoint": "c", **read},
+        {"event": "LeaveOrigin"},
+        {"event": "ListSeries", "checkpoint": "c"},
+        {"event": "VacateOrigin"},
+        {"event": "DeleteSeries", "checkpoint": "c"},
+    ]
+    lines = (step | {"node": "n1", "incarnation": 1, "seq": seq, "origin": "o"} for seq, step in enumerate(steps, 1))
+    (folder / "n1.1.ndjson").write_text("".join(json.dumps(line) + "\n" for line in lines))
+    return folder
+
+
 def beginning(whole: Run, name: str, lines: int) -> Run:
     """Return the first lines of one log of a run, for a spec whose replay is slow."""
 
@@ -141,10 +157,12 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
     "logtiering/manifest": [scripted_log_tier, beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
     "logtiering/recovery": [recoveries],
     "membership/manifest": [handwritten, *incidents("disk-is-swapped-during-a-move")],
-    "pin/manifest": [beginning(simulated("cluster:cache", "shared-pins"), "cache.ndjson", 1500)],
-    "recovery/checkpoint": incidents(
-        "checkpoint-moves", "checkpoint-is-kept-whole", "replaced-site", "outdated-checkpoint-is-replaced"
-    ),
+    "pin/manifest": [beginning(simulated("cluster:cache", "shared-pins", seed=4), "cache.ndjson", 1500)],
+    "recovery/checkpoint": [
+        scripted_former_origin,
+        simulated("incidents", "checkpoint-moves", seed=3),
+        *incidents("checkpoint-is-kept-whole", "replaced-site", "outdated-checkpoint-is-replaced"),
+    ],
     "recovery/fence": incidents("replaced-site", "replaced-site-restarts", "old-checkpoint-is-recovered"),
     "register/manifest": [handwritten, simulated("cluster:lookups"), *incidents("flush-is-late")],
     "retention/manifest": [*incidents("clock-jumps"), simulated("model-cluster", "locality,object_lock,versioning")],
