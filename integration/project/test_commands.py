@@ -56,6 +56,7 @@ ELSEWHERE = {
     "tracegen run minority-partition --backend docker": "tracegen/amberio/tests/test_docker_run.py",
     "checker verify": "integration/project/test_tutorial.py",
     "checker new-spec": "checker/tests/test_new_spec.py",
+    "checker audit": "checker/tests/test_audit.py",
     "checker history": "checker/tests/history/test_command.py",
     "checker model": "checker/tests/modelcheck/test_model.py",
     "tracegen sim --seeds": "tracegen/amberio/search/tests/test_seeds.py",
