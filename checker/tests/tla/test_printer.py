@@ -34,7 +34,7 @@ def test_every_construct_survives_a_round_trip() -> None:
 @pytest.mark.deep
 def test_our_specs_survive_a_round_trip() -> None:
     """Modules that need the generated data of a run, or the library of TLAPS, are left out."""
-    generated = {"TraceData": "", "TLAPS": ""}
+    generated = {"TraceData": "", "TraceEnds": "", "TLAPS": ""}
     needs = {name: dependencies(OURS | generated, name).keys() - {name} for name in OURS}
     needs = {name: own for name, own in needs.items() if own.isdisjoint(generated)}
     for module in sorted(set(needs).difference(*needs.values())):
