@@ -74,7 +74,9 @@ def test_a_cached_list_keeps_the_checksum_algorithms_that_the_origin_has_shown(n
     client = bucket.clients[0]
     bucket.origin.put_object(Key="foreign", Body=bytes(1_000_000), ChecksumAlgorithm="SHA1")
     client.listed()
+    heads = moto.answered_heads
     client.put_object(Key="own", Body=b"body", ChecksumAlgorithm="SHA256")
+    wait_until(lambda: moto.answered_heads > heads, "no HEAD has followed the PUT")
     assert client.get_object(Key="foreign", Range="bytes=0-0")["Body"].read() == bytes(1)  # It shows no checksum.
     moto.reset()
     assert [each.get("ChecksumAlgorithm") for each in client.list_objects_v2()["Contents"]] == [["SHA1"], ["SHA256"]]
