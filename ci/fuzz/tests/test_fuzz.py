@@ -16,6 +16,12 @@ SLOW = ("select", "storage", "origin-responses", "index")
 EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name in SLOW else ()) for each in TARGETS]
 
 
+@pytest.mark.parametrize("target", [each for each in TARGETS if each.name in SLOW], ids=lambda each: each.name)
+def test_a_slow_target_reads_its_seeds(target: FuzzTarget) -> None:
+    """The gate does not fuzz these targets, but must notice if one no longer fits the code that it calls."""
+    assert at_random(target, target.seeds, len(target.seeds), seed=2).crash is None
+
+
 @pytest.mark.parametrize("target", EACH)
 def test_no_input_crashes_a_parser(target: FuzzTarget) -> None:
     fed = at_random(target, target.seeds, INPUTS, seed=2)
@@ -25,6 +31,7 @@ def test_no_input_crashes_a_parser(target: FuzzTarget) -> None:
 @pytest.mark.parametrize("target", EACH)
 def test_fuzzing_generates_both_valid_and_invalid_inputs(target: FuzzTarget) -> None:
     fed = at_random(target, target.seeds, INPUTS, seed=3)
+    assert fed.crash is None
     assert fed.understood is not None and 0 < fed.understood < INPUTS
 
 
