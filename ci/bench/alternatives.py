@@ -48,7 +48,10 @@ def _bodies(home: Path) -> None:
             _commit(without, b"", paths)
 
         paths = (f"bench/{number:08}" for number in count())
-        ways = {"rows": partial(_commit, with_bodies, BODY), "a pack file": to_pack}
+        ways: dict[str, Callable[[list[str]], None]] = {
+            "rows": partial(_commit, with_bodies, BODY),
+            "a pack file": to_pack,
+        }
         costs = [[_cost_us(commit, paths) for commit in ways.values()] for _ in range(PAIRS)]
     for name, of_way in zip(ways, zip(*costs, strict=True), strict=True):
         cpu_us, wall_us = map(statistics.median, zip(*of_way, strict=True))

@@ -96,7 +96,7 @@ def main(
                 continue
             run_dir = Path(folder) / str(target.events)
             generate(run_dir, target.events, max(3, target.events // events_a_path))
-            best = min((measure(run_dir, others or ()) for _ in range(repeat)), key=lambda each: each.seconds)
+            best = min((measure(run_dir, others or []) for _ in range(repeat)), key=lambda each: each.seconds)
             verdict = best.verdict
             print(
                 _row(

@@ -9,7 +9,7 @@ import os
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -127,10 +127,10 @@ def _repair() -> None:
 
 
 @contextmanager
-def _cluster(count: int, bodies: dict[str, object]) -> Iterator[CodedNodes]:
+def _cluster(count: int, bodies: Mapping[str, object]) -> Iterator[CodedNodes]:
     with (
         tempfile.TemporaryDirectory() as directory,
-        running(CodedNodes(Path(directory), count, bodies=bodies)) as nodes,
+        running(CodedNodes(Path(directory), count, bodies=dict(bodies))) as nodes,
     ):
         yield nodes
 

@@ -14,7 +14,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from ci.bench import stores
-from ci.bench.load import Load
+from ci.bench.load import KEY_ID, SECRET, Load
 from ci.bench.server import KIB, MIB, keys, measure
 from impl.config.monitoring import CONTINUOUS_SHARE
 from integration.support import presets
@@ -71,7 +71,7 @@ def _verifying(home: Path, share: float) -> AbstractContextManager[stores.S3Stor
     """Return a context manager for three nodes that trace `share` of all paths, and verify only on request."""
     file = home.with_suffix(".keys.yaml")
     file.touch(0o600)
-    own = {"access_key_id": stores.KEY_ID, "secret": stores.SECRET}
+    own = {"access_key_id": KEY_ID, "secret": SECRET}
     file.write_text(json.dumps({"keys": [own, *presets.ADMINISTERED.keys]}))
     more = {"trace": {"verify_every_s": 1800, "share": share}}
     return stores.amberio(home, 3, trace=True, s3={"credentials_file": file}, more=more)

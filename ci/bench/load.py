@@ -87,8 +87,8 @@ def wrk(host: str, load: Load, seconds: int) -> Measured:
         script.write_text(_SCRIPT)
         heads.write_bytes(b"".join(_head(host, load, target) for target in load.targets))
         body.write_bytes(os.urandom(load.body_bytes))
-        command = ["wrk", "-t1", f"-c{load.connections}", f"-d{seconds}s", "--timeout", "30s", "-s", script]
-        out = subprocess.check_output([*command, f"http://{host}", "--", heads, body], text=True)
+        command = ["wrk", "-t1", f"-c{load.connections}", f"-d{seconds}s", "--timeout", "30s", "-s", str(script)]
+        out = subprocess.check_output([*command, f"http://{host}", "--", str(heads), str(body)], text=True)
     found = re.search(r"RESULT (\d+) (\d+) (\d+) (\d+) (\d+)", out)
     if found is None:
         raise SystemExit(f"bench: wrk printed no result:\n{out}")

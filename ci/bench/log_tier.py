@@ -173,7 +173,7 @@ async def shipping(root: Path) -> None:
             await first.shipper.ship()
     print(f"shipping: {1024 * requests() / SHIPPED_MIB:,.0f} origin requests a GiB")
     await first.shipper.compact()
-    amplification = origin_bucket.metrics.sent_bytes / MIB / SHIPPED_MIB
+    amplification = origin_bucket.link.traffic.sent_bytes / MIB / SHIPPED_MIB
     print(f"with one level of compaction: {1024 * requests() / SHIPPED_MIB:,.0f}, and {amplification:.1f} bytes a byte")
     second, began_s = node("second"), time.process_time()
     at = await second.tier.now()

@@ -47,19 +47,24 @@ def main() -> None:
             started = stores.amberio(Path(home) / f"workers-{count}", 1, options=("--workers", str(count)))
             targets[f"--workers {count}"] = target = running.enter_context(started)
             if count > 1:
-                wait_until(lambda nodes=target.nodes, count=count: nodes.total("http_workers") == count)
+                _wait_for_workers(target, count)
         for count in (2, 8):
             started = stores.amberio(Path(home) / f"nodes-{count}", count, replication={"factor": 1})
             targets[f"{count} nodes"] = running.enter_context(started)
         print(f"| request | processes | × one, on {os.cpu_count()} cores | CPU µs | in the busiest event loop ", end="")
         print(f"| estimate for {CORES} cores, per second |\n|---|---|--:|--:|--:|--:|")
         for case in (case for case in cases(SECONDS) if case.name in CASES):
-            for target in targets.values() if case.needs else ():
-                send_once(target.host, case.needs)
+            if case.needs:
+                for target in targets.values():
+                    send_once(target.host, case.needs)
             rounds = [[_measure(each, case.load(number)) for each in targets.values()] for number in range(ROUNDS)]
             by_target = list(zip(*rounds, strict=True))
             for name, its in zip(targets, by_target, strict=True):
                 _print_row(case.name if its is by_target[0] else "", name, its, by_target[0])
+
+
+def _wait_for_workers(target: stores.S3Store, count: int) -> None:
+    wait_until(lambda: target.nodes and target.nodes.total("http_workers") == count)
 
 
 def _measure(target: stores.S3Store, load: Load) -> _Round:

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -100,7 +99,7 @@ def response(fuzzed: bytes) -> None:
     async def read() -> None:
         store = _Repeating(fuzzed[1:])
         client = OriginClient(_ORIGIN, None, OriginLink(store), store, store)
-        await _READS[sum(fuzzed[:1]) % len(_READS)][0](client, S3Bucket(_ORIGIN, partial(asyncio.sleep, 0, client)))
+        await _READS[sum(fuzzed[:1]) % len(_READS)][0](client, S3Bucket(_ORIGIN, lambda: asyncio.sleep(0, client)))
 
     try:
         asyncio.run(read())

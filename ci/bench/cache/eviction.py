@@ -52,7 +52,7 @@ def _ours(trace: list[int]) -> float:
         if file.read(name := Name("origin", b"key", "etag", page * len(PAGE)), name.start + len(PAGE)):
             hits[name] += len(PAGE)
         else:
-            file.change({name: PAGE}, hits, CACHED_PAGES * len(PAGE), is_durable=False)
+            file.change({name: PAGE}, hits, CACHED_PAGES * len(PAGE))
             hits.clear()
             misses += 1
     return misses / len(trace)

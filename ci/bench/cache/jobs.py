@@ -11,8 +11,8 @@ import re
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TextIO
@@ -24,7 +24,7 @@ from ci.bench.load import KEY_ID, SECRET
 from integration.outage.jobs import Job, Target, five_jobs
 from integration.support.moto_server import Moto
 
-CACHES: Final = {
+CACHES: Final[dict[str, Callable[[Path, str, int], AbstractContextManager[str]]]] = {
     "Amberio, shared": partial(caches.amberio, 1, "shared"),
     "Amberio, write-back": partial(caches.amberio, 1, "write_back"),
     "rclone": caches.rclone,

@@ -16,7 +16,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import closing, nullcontext
+from contextlib import AbstractContextManager, closing, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -39,7 +39,7 @@ LARGE_PUTS: Final = 3
 ROWS: Final = 4_000_000
 LARGE: Final = f"{BUCKET}/large"
 TABLE: Final = f"{caches.NAME}/table.parquet"
-CACHES: Final = {
+CACHES: Final[dict[str, Callable[[Path, str], AbstractContextManager[str]]]] = {
     "direct": lambda home, far: nullcontext(far),
     "1 node": partial(caches.amberio, 1, "shared"),
     "3 nodes": partial(caches.amberio, 3, "shared"),
@@ -129,8 +129,8 @@ def _put(name: str, size_bytes: int, count: int, host: str) -> Figures:
 
 
 def _slatedb(host: str) -> Figures:
-    command = [installed("engines") / "engines/bin/python", "-I", Path(__file__).with_name("on_slatedb.py")]
-    return Figures(json.loads(subprocess.check_output([*command, host, caches.NAME, KEY_ID, SECRET])))
+    python, script = installed("engines") / "engines/bin/python", Path(__file__).with_name("on_slatedb.py")
+    return Figures(json.loads(subprocess.check_output([python, "-I", script, host, caches.NAME, KEY_ID, SECRET])))
 
 
 def _large_mb_per_s(host: str) -> float:

@@ -49,6 +49,7 @@ def _objects(home: Path, count: int) -> None:
         time.sleep(count / 200_000)  # until the digests of its slots are counted
         _print_costs(f"{count:,} objects", target, random.sample(targets, min(count, 20_000)))
         nodes, peak_mib = target.nodes, target.peak_mib()
+        assert nodes is not None
         nodes.kill("n1")
         began_s = time.perf_counter()
         nodes.start()

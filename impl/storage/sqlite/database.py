@@ -153,7 +153,7 @@ def as_error(error: apsw.Error) -> AmberioError:
     return InternalError(f"the disk failed: {error}")
 
 
-def commit(connection: apsw.Connection, write_all: Callable[[], None]) -> float:
+def commit(connection: apsw.Connection, write_all: Callable[[], object]) -> float:
     """Run `write_all` in one durable transaction, and return the duration of its COMMIT in seconds.
 
     The duration is used only for monitoring. After any error, the transaction is rolled back and the error is raised.
