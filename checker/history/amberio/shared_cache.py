@@ -5,6 +5,9 @@ does. It gets the oldest one that the promises allow, which leaves the most free
 
 A list is not a snapshot, so the history has one operation for each key that a page shows or omits, and one for each
 common prefix. A list cannot tell two versions apart that have the same ETag and Last-Modified.
+
+A list shows no headers. So if it shows known bytes with a new time, a read in an outage may get that time together with
+the earlier headers. Such a read counts as showing the earlier version.
 """
 
 import math
@@ -126,6 +129,8 @@ class _Key:
     def version_of(self, operation: Operation, access: Access) -> int | Anomaly:
         """Return the oldest version that a response may have shown, or the anomaly if the promises allow none."""
         existed = range(self._during(operation).stop)
+        if self._is_retimed(operation, access):
+            access = msgspec.structs.replace(access, modified_s=0)
         if not (fitting := [number for number in existed if _fits(operation, access, self._versions[number])]):
             return _anomaly("no-such-version", operation, "fits nothing that the origin has had")
         recent = existed if access.is_stale else self._during(operation, access.ttl_us)
@@ -162,9 +167,24 @@ class _Key:
 
     def _is_renewed(self, read: Operation, access: Access) -> bool:
         """Return whether a list may have taken a version within the read's TTL for the one that the read shows."""
-        return bool(access.stamp and access.ttl_us) and any(
+        recent = self._during(read, access.ttl_us)
+        return bool(access.stamp and access.ttl_us) and self._may_have_listed(read, access, recent)
+
+    def _is_retimed(self, read: Operation, access: Access) -> bool:
+        """Return whether a read in an outage may have its time from a list of a later version with the same bytes."""
+        if not (access.stamp and access.may_be_stale) or access.is_origin_reachable:
+            return False
+        return any(
+            self._may_have_listed(read, access, range(number + 1, len(self._versions)))
+            for number, version in enumerate(self._versions)
+            if version.stamp == access.stamp and not _is_listed_alike(access, version)
+        )
+
+    def _may_have_listed(self, read: Operation, access: Access, versions: range) -> bool:
+        """Return whether a read's site may have listed one of `versions` that has the read's ETag and time."""
+        return any(
             site == access.site and renewal.invoke_us <= read.latest_us and number in self._during(renewal)
-            for number in self._during(read, access.ttl_us)
+            for number in versions
             if _is_listed_alike(access, self._versions[number])
             for site, renewal in self._renewals
         )

@@ -40,6 +40,9 @@ class SharedHistory:
 
 RESTAMPED, DELETED = at(30, VERSION, NEW | {"stamp": 3}), at(30, VERSION, {})
 LATE_READ = at(60, "read", NEW | BRIEFLY)
+RETIMED, RELISTED = at(30, VERSION, NEW | {"stamp": 3, "modified_s": 1}), at(40, RENEW, {})
+MIXED = NEW | CACHED | {"modified_s": 1, "may_be_stale": True}
+"""The headers of NEW with the time of RETIMED."""
 
 RIGHT = {
     "an event before the change": SharedHistory(at(15, EVENT, {}), at(30, "read", OLD | ONLINE)),
@@ -50,6 +53,9 @@ RIGHT = {
     "a stale list": SharedHistory(at(30, "list", STALE)),
     "metadata that a list has renewed": SharedHistory(RESTAMPED, at(50, RENEW, {}), at(50, "list", NEW), LATE_READ),
     "metadata that an unanswered list has renewed": SharedHistory(at(25, RENEW, {}, "unknown"), RESTAMPED, LATE_READ),
+    "earlier headers with a listed time in an outage": SharedHistory(
+        RETIMED, RELISTED, at(40, "list", NEW | {"modified_s": 1}), at(50, "read", MIXED)
+    ),
     "a folder that another writer has emptied": SharedHistory(
         DELETED, at(35, "read", {}), at(40, FOLDER, SOME | CACHED), at(50, FOLDER, CACHED)
     ),
@@ -83,6 +89,24 @@ WRONG = {
     "metadata that another site has renewed": SharedHistory(RESTAMPED, at(50, RENEW, {"site": "west"}), LATE_READ),
     "renewed metadata without a TTL": SharedHistory(RESTAMPED, at(50, RENEW, {}), at(60, "read", NEW)),
     "a renewal by another ETag": SharedHistory(at(50, RENEW, {}), at(60, "read", OLD | BRIEFLY)),
+    "earlier headers with a listed time without an outage": SharedHistory(
+        RETIMED, RELISTED, at(50, "read", MIXED | ONLINE)
+    ),
+    "earlier headers with a listed time for a strict read": SharedHistory(
+        RETIMED, RELISTED, at(50, "read", MIXED | {"may_be_stale": False})
+    ),
+    "earlier headers with a time that no list has seen": SharedHistory(
+        at(25, RENEW, {}), RETIMED, at(50, "read", MIXED)
+    ),
+    "earlier headers with a time that no version has": SharedHistory(
+        RETIMED, RELISTED, at(50, "read", MIXED | {"modified_s": 2})
+    ),
+    "later headers with a listed time": SharedHistory(
+        RETIMED, RELISTED, at(45, VERSION, NEW | {"stamp": 4, "modified_s": 2}), at(50, "read", MIXED | {"stamp": 4})
+    ),
+    "earlier headers with the time of an own write": SharedHistory(
+        RETIMED, at(30, "put", NEW | {"stamp": 3}), RELISTED, at(50, "read", MIXED)
+    ),
     "a folder beyond its TTL": SharedHistory(DELETED, at(50, FOLDER, SOME | BRIEFLY)),
     "a folder that the cluster has emptied": SharedHistory(DELETED, at(30, "delete", {}), at(40, FOLDER, SOME | STALE)),
     "a folder that vanishes": SharedHistory(at(30, FOLDER, SOME), at(40, FOLDER, CACHED)),
