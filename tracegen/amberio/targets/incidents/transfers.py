@@ -32,6 +32,8 @@ async def origin_is_moved(site: IncidentSite) -> None:
         await begin(BUCKET, url=f"s3://cloud/{prefix}", mode=site.rng.choice(MODES))
         async with _disturbed(site):
             await site.operator.await_transfer(BUCKET)
+            found, wanted = held(site, prefix), live(site)  # A flush would make up for what the transfer has left out.
+            expect("what the transfer lacks", [key for key in KEYS[1::2] if found.get(key) != wanted[key]], [])
         expect("what is not flushed", await site.operator.flush(BUCKET), {})
         expect(f"what {prefix} holds", held(site, prefix), live(site))
         await asyncio.sleep(site.rng.choice((0, A_WHILE_S)))  # for eviction
