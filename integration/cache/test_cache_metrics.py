@@ -62,3 +62,15 @@ def test_a_read_is_a_hit_unless_it_needs_the_origin(nodes: Nodes, moto: Moto, mo
     status, hits = bucket.admin("GET cache"), [size_bytes for size_bytes, is_hit in reads if is_hit]
     assert status["hit_ratio"] == len(hits) / len(reads) == 0.75
     assert status["byte_hit_ratio"] == pytest.approx(sum(hits) / sum(size_bytes for size_bytes, _ in reads))
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_back"])
+def test_a_read_that_fails_for_lack_of_the_origin_is_a_miss(nodes: Nodes, moto: Moto, mode: str) -> None:
+    bucket = attached(nodes, moto, mode=mode)
+    bucket.origin.put("uncached", b"body")
+    bucket.clients[0].put("cached", b"body")
+    bucket.admin("POST cache/warm", prefix="cached")
+    moto.trouble = lambda _: "cut"
+    assert [nodes.request(f"GET /{bucket.name}/{key}").status for key in ("cached", "uncached")] == [200, 503]
+    moto.trouble = lambda _: None
+    assert bucket.admin("GET cache")["hit_ratio"] == 0.5

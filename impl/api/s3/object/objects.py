@@ -142,6 +142,8 @@ async def get(call: S3Call) -> Response:
     """Serve GetObject or HeadObject, with support for versions, conditions, ranges and part numbers."""
     if "partNumber" not in call.arguments:
         note_object_read(call.request)
+    if call.found.origin is not None:  # before the lookup, so that a read that fails counts too
+        call.backend.cache.traffic(call.bucket).count(reads=1)
     head = await requested_version(call)
     headers = call.headers
     about: HeaderPairs = (("ETag", f'"{head.etag}"'), ("Last-Modified", http_time(head.modified_ms)))
@@ -225,11 +227,10 @@ async def _content(
 ) -> Response:
     start, end = span or (0, head.size_bytes)
     status = 200 if span is None or start == end else 206
-    if call.found.origin is not None:
-        traffic = call.backend.cache.traffic(call.bucket)
-        traffic.count(reads=1, size_bytes=0 if call.request.method == "HEAD" else end - start)
     if call.request.method == "HEAD" or end == start:
         return Response(status, about, b"", end - start)
+    if call.found.origin is not None:
+        call.backend.cache.traffic(call.bucket).count(size_bytes=end - start)
     if head.body is not None and key is None:
         return Response(status, about, head.body[start:end], end - start)
     body = await Content(call.node, call.path, head, key).for_response(start, end)
