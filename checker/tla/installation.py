@@ -253,7 +253,8 @@ def _get(url: str, api_url: str) -> bytes:
     except (OSError, HTTPException, ValueError) as error:
         raise CannotCheck(
             f"{url}: cannot be downloaded ({getattr(error, 'reason', error)}); without access to it, use a mirror "
-            "(--api-url), or copy both jars into one folder, and name tla2tools.jar in $TLA2TOOLS_JAR"
+            "(--api-url), or copy tla2tools.jar and CommunityModules-deps.jar from their releases on GitHub into one "
+            "folder, and name the first in $TLA2TOOLS_JAR"
         ) from error
     if len(content) > FILE_BYTES_MAX:
         raise CannotCheck(f"{url}: has more than {FILE_BYTES_MAX} bytes; check --api-url")

@@ -284,7 +284,9 @@ def _features(jar: Path, where: str) -> Features:
         with zipfile.ZipFile(jar) as archive:
             return features.of_jar(archive)
     except FileNotFoundError:
-        raise CannotCheck(f"{where}: no such file; name a tla2tools.jar") from None
+        raise CannotCheck(
+            f"{where}: no such file; name a tla2tools.jar, or name none to use the TLC of `checker tlc status`"
+        ) from None
     except KeyError:
         raise CannotCheck(f"{where}: has no tlc2/TLC.class inside, so it is not TLC; name a tla2tools.jar") from None
     except (zipfile.BadZipFile, OSError) as error:
