@@ -22,3 +22,10 @@ def test_a_replica_keeps_its_entries_across_a_disk_error_and_a_power_cut(tmp_pat
 )
 def test_a_manifest_is_published_only_if_the_origin_has_it(tmp_path: Path) -> None:
     assert run_case(Case(26, "model"), tmp_path).found == ()
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A response of a shared bucket can fit no version of its object"
+)
+def test_each_response_of_a_shared_bucket_fits_a_version(tmp_path: Path) -> None:
+    assert run_case(Case(159, "cluster:cache"), tmp_path).found == ()
