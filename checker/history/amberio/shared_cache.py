@@ -171,7 +171,10 @@ class _Key:
         return bool(access.stamp and access.ttl_us) and self._may_have_listed(read, access, recent)
 
     def _is_retimed(self, read: Operation, access: Access) -> bool:
-        """Return whether a read in an outage may have its time from a list of a later version with the same bytes."""
+        """Return whether a read may combine one version's headers with the Last-Modified of a later version.
+
+        That is allowed only in an outage, if both versions have the same ETag and the site may have listed the later.
+        """
         if not (access.stamp and access.may_be_stale) or access.is_origin_reachable:
             return False
         return any(
@@ -181,7 +184,10 @@ class _Key:
         )
 
     def _may_have_listed(self, read: Operation, access: Access, versions: range) -> bool:
-        """Return whether a read's site may have listed one of `versions` that has the read's ETag and time."""
+        """Return whether a list may have shown the read's ETag and Last-Modified to its site before the read ended.
+
+        Only the versions whose numbers are in `versions` are considered.
+        """
         return any(
             site == access.site and renewal.invoke_us <= read.latest_us and number in self._during(renewal)
             for number in versions
