@@ -21,7 +21,7 @@ that requests for missing keys take none of the pin's space. Every other loss be
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from enum import IntEnum
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
@@ -171,7 +171,7 @@ class CacheFile:
         connection.pragma("journal_mode", "wal")
         connection.pragma("synchronous", "normal")  # a power cut may undo the last transactions, and no more
         connection.pragma("temp_store", "memory")
-        connection.pragma("wal_autocheckpoint", LOG_BYTES // FILE_PAGE_BYTES)
+        connection.set_wal_hook(_checkpoint_long_log)
         connection.pragma("journal_size_limit", 2 * LOG_BYTES)
         with connection:
             self._execute(_SCHEMA)
@@ -582,6 +582,17 @@ class CacheFile:
     def _value(self, query: str, *bindings: int | str | bytes) -> Any:
         """Return the only row of a query, or its value if it has one column. Return None if there is no row."""
         return self._execute(query, bindings).get
+
+
+def _checkpoint_long_log(connection: apsw.Connection, _database: str, log_pages: int) -> int:
+    """Checkpoint the log after a commit if it has reached LOG_BYTES, unless the disk is full. Raises apsw.Error.
+
+    SQLite's automatic checkpoint would ignore a failed sync, which may have lost pages of the log.
+    """
+    if log_pages * FILE_PAGE_BYTES >= LOG_BYTES:
+        with suppress(apsw.FullError):
+            connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+    return apsw.SQLITE_OK
 
 
 def _size_bytes(name: Name, value: bytes) -> int:

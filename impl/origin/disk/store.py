@@ -25,6 +25,7 @@ from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Extent, Name, Usage
 from impl.origin.disk.pins import BLOCKS_SHARE, ENTRIES_SHARE, ChangeLog, PinSpace, Reservation
 from impl.protocol.key_ranges import only
 from impl.storage.layout import delete_cache, files_of
+from impl.storage.sqlite import log_end
 
 UNRECORDED_HITS_MAX: Final = 4096
 """The number of items with unrecorded hits at which the hits are written without waiting for the next change."""
@@ -306,6 +307,7 @@ class CacheStore:
     def _open(self) -> CacheFile:
         if self.trouble is not None:
             self._delete_file()
+        log_end.write_again(Path(f"{self._path}-wal"), self._disk.vfs)
         self._connection = apsw.Connection(str(self._path), vfs=self._disk.vfs)
         self._file = file = CacheFile(self._connection, self._extents, self._advanced.cache_row_bytes_max, self.changes)
         if file.pins.held_bytes:  # The last process may have lost something without recording it.

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import resource
 from pathlib import Path
 
 import apsw
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 from impl.base.environment import RealDisk
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
+from impl.origin.disk import file as cache_file
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name
 from impl.origin.disk.pins import ChangeLog
@@ -91,6 +93,21 @@ def test_an_extent_that_cannot_be_written_is_reported_and_costs_nothing_else() -
     file.change({BODY: CONTENT, other: CONTENT}, {}, GIB)
     assert file.trouble and file.used_bytes < MIB
     assert file.read(BODY, len(CONTENT)) and not file.read(other, len(CONTENT))
+
+
+def test_an_error_during_a_checkpoint_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This needs a real file, because APSW raises each error of a simulated disk, even one that SQLite ignores."""
+    monkeypatch.setattr(cache_file, "LOG_BYTES", 256 * KIB)
+    connection, limits = apsw.Connection(str(tmp_path / "cache.db")), resource.getrlimit(resource.RLIMIT_FSIZE)
+    file = CacheFile(connection, ExtentFiles(tmp_path / "cache", RealDisk()), GIB, ChangeLog(1))
+    file.change({BODY: bytes(8 * MIB)}, {}, GIB)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (4 * MIB, limits[1]))  # The log can grow, but the database cannot.
+    try:
+        with pytest.raises(apsw.Error):
+            file.change({BODY._replace(key=b"other"): bytes(MIB)}, {}, GIB)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+        connection.close()
 
 
 async def fill(store: CacheStore, count: int) -> None:
