@@ -173,9 +173,10 @@ class _Key:
     def _is_retimed(self, read: Operation, access: Access) -> bool:
         """Return whether a read may combine one version's headers with the Last-Modified of a later version.
 
-        That is allowed only in an outage, if both versions have the same ETag and the site may have listed the later.
+        That is allowed only in an outage, and only if the read accepts a cached response. Both versions must have the
+        same ETag, and the site must have had the chance to list the later one.
         """
-        if not (access.stamp and access.may_be_stale) or access.is_origin_reachable:
+        if not (access.stamp and (access.ttl_us or access.may_be_stale)) or access.is_origin_reachable:
             return False
         return any(
             self._may_have_listed(read, access, range(number + 1, len(self._versions)))

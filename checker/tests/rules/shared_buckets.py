@@ -41,7 +41,7 @@ class SharedHistory:
 RESTAMPED, DELETED = at(30, VERSION, NEW | {"stamp": 3}), at(30, VERSION, {})
 LATE_READ = at(60, "read", NEW | BRIEFLY)
 RETIMED, RELISTED = at(30, VERSION, NEW | {"stamp": 3, "modified_s": 1}), at(40, RENEW, {})
-MIXED = NEW | CACHED | {"modified_s": 1, "may_be_stale": True}
+MIXED = NEW | CACHED | {"modified_s": 1}
 """The headers of NEW with the time of RETIMED."""
 
 RIGHT = {
@@ -55,6 +55,9 @@ RIGHT = {
     "metadata that an unanswered list has renewed": SharedHistory(at(25, RENEW, {}, "unknown"), RESTAMPED, LATE_READ),
     "earlier headers with a listed time in an outage": SharedHistory(
         RETIMED, RELISTED, at(40, "list", NEW | {"modified_s": 1}), at(50, "read", MIXED)
+    ),
+    "earlier headers with a listed time in a stale read": SharedHistory(
+        RETIMED, RELISTED, at(50, "read", MIXED | STALE | {"ttl_us": 0})
     ),
     "a folder that another writer has emptied": SharedHistory(
         DELETED, at(35, "read", {}), at(40, FOLDER, SOME | CACHED), at(50, FOLDER, CACHED)
@@ -92,8 +95,8 @@ WRONG = {
     "earlier headers with a listed time without an outage": SharedHistory(
         RETIMED, RELISTED, at(50, "read", MIXED | ONLINE)
     ),
-    "earlier headers with a listed time for a strict read": SharedHistory(
-        RETIMED, RELISTED, at(50, "read", MIXED | {"may_be_stale": False})
+    "earlier headers with a listed time for a read that bypasses the cache": SharedHistory(
+        RETIMED, RELISTED, at(50, "read", MIXED | {"ttl_us": 0})
     ),
     "earlier headers with a time that no list has seen": SharedHistory(
         at(25, RENEW, {}), RETIMED, at(50, "read", MIXED)
