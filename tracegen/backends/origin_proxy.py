@@ -172,7 +172,9 @@ class OriginProxy:
             self.way.done["refuse"] += 1
             client.respond(_failure(request, 403, "AccessDenied", "Access Denied"))
             return
-        if (drawn := draw_response(self.way, self._draw, request.method, request.key, request.stored)) is not None:
+        headers = request.forwarded().headers
+        drawn = draw_response(self.way, self._draw, request.method, request.key, headers, request.stored)
+        if drawn is not None:
             client.respond(_encode(request, drawn))
             if isinstance(drawn, EndlessResponse) and request.method != "HEAD":
                 await client.stream(padding(self.way))

@@ -6,6 +6,7 @@ statement about an object.
 
 import hashlib
 import random
+from base64 import b64encode
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -18,6 +19,7 @@ This exceeds the largest document that a node accepts plus what the buffers of a
 """
 OVERREAD: Final = "overread"
 """The key in `OriginRoute.done` that counts endless responses of which the node has read `READ_BYTES_MAX`."""
+_CHECKSUM: Final = "x-amz-checksum-sha256"
 _PADDING: Final = b" " * (256 * 1024)
 
 
@@ -79,8 +81,21 @@ ENDLESS_DOCUMENTS: Final[tuple[Response, ...]] = (
 )
 
 
+def _digests_of_other_bytes(headers: Mapping[str, str], stored: bytes) -> dict[str, str]:
+    """Return the response headers from which a node can tell that its PutObject has stored other bytes.
+
+    Under SSE-KMS, the ETag says nothing about the bytes, so only the checksum can show that. The result is empty if
+    such a request has no checksum, because any response would then look like a true success.
+    """
+    other = stored + b"?"
+    etag = {"etag": f'"{hashlib.md5(other, usedforsecurity=False).hexdigest()}"'}
+    if not headers.get("x-amz-server-side-encryption", "").startswith("aws:kms"):
+        return etag
+    return etag | {_CHECKSUM: b64encode(hashlib.sha256(other).digest()).decode()} if _CHECKSUM in headers else {}
+
+
 def draw_response(
-    route: OriginRoute, rng: random.Random, method: str, key: str, stored: bytes | None
+    route: OriginRoute, rng: random.Random, method: str, key: str, headers: Mapping[str, str], stored: bytes | None
 ) -> Response | None:
     """Decide at random whether a fault answers a request in place of the origin, and count the fault if so.
 
@@ -89,6 +104,7 @@ def draw_response(
         rng: The source of randomness.
         method: The request's HTTP method.
         key: The object's key, or "" in a request for the bucket.
+        headers: The request's headers, with names in lower case.
         stored: The body of a PutObject, or None for any other operation.
 
     Returns:
@@ -109,6 +125,7 @@ def draw_response(
     if method in ("GET", "HEAD") and is_hit("malform"):
         malformed: tuple[Response, ...] = MALFORMED_OBJECTS if key else MALFORMED_LISTS
         return rng.choice(malformed + ENDLESS_DOCUMENTS)
-    if stored is not None and is_hit("alter"):
-        return _response(200, "", {"etag": f'"{hashlib.md5(stored + b"?", usedforsecurity=False).hexdigest()}"'})
+    if stored is not None and route.faults.alter:
+        digests = _digests_of_other_bytes(headers, stored)
+        return _response(200, "", digests) if digests and is_hit("alter") else None
     return None

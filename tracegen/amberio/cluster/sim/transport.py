@@ -81,7 +81,8 @@ class SimTransport:
 
         def arrive() -> object:
             is_put = request.method == "PUT" and "?" not in request.url and "x-amz-copy-source" not in request.headers
-            if (drawn := draw_response(route, self._rng, request.method, key, body if is_put else None)) is not None:
+            drawn = draw_response(route, self._rng, request.method, key, request.headers, body if is_put else None)
+            if drawn is not None:
                 return drawn
             if action := request.headers.get("x-amz-target"):
                 queue = self._bucket.queues[json.loads(body)["QueueUrl"]]

@@ -158,12 +158,14 @@ def test_the_model_allows_a_key_to_stay_absent_after_its_prefix_is_evicted() -> 
     )
 
 
-@pytest.mark.parametrize("mode", ["write_through", "write_back"])
-def test_a_sequence_continues_after_altered_shipments_have_quarantined_an_object(mode: str) -> None:
+@pytest.mark.parametrize(
+    ("mode", "sse"), [("write_through", "none"), ("write_back", "none"), ("write_back", "aws:kms")]
+)
+def test_a_sequence_continues_after_altered_shipments_have_quarantined_an_object(mode: str, sse: str) -> None:
     replay(
         Setup(1, 1, ("exclusive_origins", "origin_faults")),
         Step(1, "bob", "s3:CreateBucket", Bucket="photos"),
-        Step(2, "root", "operator:AttachExclusive", bucket="photos", url="s3://sites/p/", mode=mode),
+        Step(2, "root", "operator:AttachExclusive", bucket="photos", url="s3://sites/p/", mode=mode, sse=sse),
         Step(3, "root", "fault:origin_alter", target="all", at_s=0, for_s=3, share=1),
         Step(4, "bob", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 10)),
         Step(5, "bob", "s3:DeleteObject", Bucket="photos", Key="b"),
