@@ -4,6 +4,7 @@ The HTTP layer sets the client's address, and an API sets the account once the r
 inherit both. The node's own background work has neither.
 """
 
+import math
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Final
@@ -68,6 +69,8 @@ class Arrival(msgspec.Struct):
     """Whether the request is known to read the whole body of an object."""
     max_age_s: int | None = None
     """The maximum age of cached responses of an origin that the client accepts, if its Cache-Control sets one."""
+    list_began_ms: int = 0
+    """The time at which the client began the list of which it requests a page, or 0 if that is unknown."""
     has_missed: bool = False
     """Whether the request has had to wait for an origin."""
     on_miss: tuple[Callable[[], None], ...] = ()
@@ -99,6 +102,18 @@ def is_copy_source(path: str) -> bool:
 def requested_max_age_s() -> int | None:
     """Return the `Arrival.max_age_s` of the current request, or None if there is no unanswered GET or HEAD."""
     return arrival.max_age_s if (arrival := current_read()) else None
+
+
+def note_list_began(at_ms: int) -> None:
+    """Record the `Arrival.list_began_ms` of the current request."""
+    if (arrival := ARRIVAL.get()) is not None:
+        arrival.list_began_ms = at_ms
+
+
+def list_age_s(now_ms: int) -> float:
+    """Return the time since the current request's client began its list, or infinity if that is unknown."""
+    arrival = current_read()
+    return max(now_ms - arrival.list_began_ms, 0) / 1000 if arrival and arrival.list_began_ms else math.inf
 
 
 def note_miss() -> None:

@@ -62,7 +62,8 @@ class Cache(Job):
         self.trace = trace = IndexTrace(events, context.random)
         self.index = Index(Terms(context, registers), self._calls, trace, context.random)
         self.replica = IndexReplica(store, trace, context.clock, context.random, context.settings.advanced)
-        self._lookups = Lookups(self.index, self._calls, origins, Misses(context.topology.node_id, blocks, self.pages))
+        misses = Misses(context.topology.node_id, blocks, self.pages)
+        self._lookups = Lookups(self.index, self._calls, origins, misses, context.clock)
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
         """Return the handle through which one request reads and writes a bucket whose origin is in shared mode.

@@ -11,7 +11,7 @@ import binascii
 import zlib
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
@@ -25,7 +25,9 @@ PAGE_ITEMS_MAX: Final = ENTRIES_MAX + 1
 """The maximum number of items requested from a source at once: a full page, plus one to see whether more follow."""
 
 
-_TOKEN_VERSION: Final = b"\x01"
+_UNTIMED_TOKEN: Final = b"\x01"
+_TIMED_TOKEN: Final = b"\x02"
+_TIME_BYTES: Final = 8
 _TOKEN_CHARS_MAX: Final = 2048
 _HIGHEST: Final = "\U0010ffff"
 
@@ -269,22 +271,30 @@ def past(prefix: str) -> str:
     return prefix + _HIGHEST * -(-(KEY_BYTES_MAX - len(prefix.encode())) // 4)
 
 
-def encode_token(marker: str) -> str:
-    """Encode a listing's marker as an opaque continuation token, which is valid on any node and after restarts."""
-    payload = _TOKEN_VERSION + marker.encode()
+class Continuation(NamedTuple):
+    """The content of a continuation token: the last name so far, and the time at which the list began, or 0."""
+
+    marker: str
+    began_ms: int = 0
+
+
+def encode_token(marker: str, began_ms: int = 0) -> str:
+    """Encode a `Continuation` as an opaque token, which is valid on any node and after restarts."""
+    payload = (_TIMED_TOKEN + began_ms.to_bytes(_TIME_BYTES, "big") if began_ms else _UNTIMED_TOKEN) + marker.encode()
     return base64.urlsafe_b64encode(zlib.crc32(payload).to_bytes(4, "big") + payload).decode()
 
 
-def decode_token(token: str) -> str:
-    """Return the marker in a continuation token. Raise InvalidArgument if the token is malformed or damaged."""
+def decode_token(token: str) -> Continuation:
+    """Return the content of a continuation token. Raise InvalidArgument if the token is malformed or damaged."""
     try:
         if len(token) > _TOKEN_CHARS_MAX:
             raise ValueError
         raw = base64.b64decode(token, altchars=b"-_", validate=True)
         check, payload = raw[:4], raw[4:]
-        if payload[:1] != _TOKEN_VERSION or zlib.crc32(payload).to_bytes(4, "big") != check:
+        if payload[:1] not in (_UNTIMED_TOKEN, _TIMED_TOKEN) or zlib.crc32(payload).to_bytes(4, "big") != check:
             raise ValueError
-        return payload[1:].decode()
+        start = 1 + _TIME_BYTES if payload[:1] == _TIMED_TOKEN else 1
+        return Continuation(payload[start:].decode(), int.from_bytes(payload[1:start], "big"))
     except (binascii.Error, ValueError):
         raise InvalidArgument(
             "The continuation token provided is incorrect",

@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 
 from impl.base.environment import Clock
 from impl.base.errors import NegativeResponse, OriginUnavailable
+from impl.base.requester import list_age_s
 from impl.origin.client.listing import (
     NAMES_MAX,
     REQUESTS_PER_PAGE_MAX,
@@ -39,8 +40,8 @@ WAITING_MAX: Final = 50_000
 PASSED_MAX: Final = 4000
 """The number of names from which a listing counts as long.
 
-A long listing is not restarted because of its age. If a node reads this many names without reaching the requested page,
-it may ask for that page with `start-after` instead.
+The age of a long listing is judged as of the client's first page. If a node reads this many names without reaching the
+requested page, it may ask for that page with `start-after` instead.
 """
 LONG_WALKS_MAX: Final = 2
 """The number of pages of one origin that may read more than PASSED_MAX names at the same time."""
@@ -153,8 +154,9 @@ class Cursors:
         """Return up to `limit` names after a name, or the first ones if `after` is "". Only a last page is empty.
 
         Args:
-            max_age_s: The age at which a listing that may be a snapshot is begun again. One that has read PASSED_MAX
-                names goes on at any age, because a long listing would otherwise never end.
+            max_age_s: The age at which a listing that may be a snapshot is begun again. A long listing would then never
+                end, so one that has read PASSED_MAX names need only have been younger when the current request's client
+                began its list. If that time is unknown, the listing goes on at any age.
             may_jump: Whether the caller can do without proof of absence. At an origin that `lists_like_s3`, a position
                 far from all cursors is then reached with `start-after`.
 
@@ -164,7 +166,9 @@ class Cursors:
         """
         may_jump = may_jump and scope.origin.lists_like_s3
         cursor, oldest_s = self._nearest(scope, after), self._clock.monotonic_s() - max_age_s
-        if cursor and (scope.origin.lists_like_s3 or cursor.began_s > oldest_s or cursor.count >= PASSED_MAX):
+        if cursor and cursor.count >= PASSED_MAX:
+            oldest_s -= list_age_s(self._clock.now_ms())
+        if cursor and (scope.origin.lists_like_s3 or cursor.began_s > oldest_s):
             try:
                 return await self._walk(send, scope, cursor, after, limit, may_jump)
             except NegativeResponse as refusal:

@@ -13,8 +13,10 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from impl.base.environment import Clock
 from impl.base.errors import AmberioError, OriginRefused, Overloaded
 from impl.base.request_scope import unless_client_leaves
+from impl.base.requester import list_age_s
 from impl.base.shares import Holder, Shares
 from impl.origin.client.exchange import in_exchange
 from impl.origin.connections import Origins
@@ -66,7 +68,8 @@ class _Miss(NamedTuple):
 class Lookups:
     """The component that describes the keys of shared origins. Methods raise OriginError and the errors of `Index`."""
 
-    def __init__(self, index: Index, calls: CacheCalls, origins: Origins, misses: Misses) -> None:
+    def __init__(self, index: Index, calls: CacheCalls, origins: Origins, misses: Misses, clock: Clock) -> None:
+        self._clock = clock
         self._index = index
         self._calls = calls
         self._origins = origins
@@ -102,7 +105,10 @@ class Lookups:
             (prefix, query, ages, may_jump),
             partial(self._fetch_page, prefix, query, ages.ttl_s, may_jump=may_jump),
         )
-        return await unless_client_leaves(self._answer(_Question(name, prefix, ages, known, fetch)))
+        found, status = await unless_client_leaves(self._answer(_Question(name, prefix, ages, known, fetch)))
+        if status == "miss" and found.age_s > ages.ttl_s + list_age_s(self._clock.now_ms()):
+            found = await unless_client_leaves(fetch())  # The miss was another client's, whose list began earlier.
+        return found, status
 
     async def refresh(self, call: Refresh) -> None:
         """Have the node that caches a key's first block ask the origin about the key, without a client."""

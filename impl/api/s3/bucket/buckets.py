@@ -120,7 +120,7 @@ async def list_all(call: S3Call) -> Response:
     """
     arguments = call.arguments
     prefix = arguments.get("prefix", "")
-    after = listing.decode_token(arguments["continuation-token"]) if arguments.get("continuation-token") else None
+    after = listing.decode_token(given).marker if (given := arguments.get("continuation-token")) else None
     most = None
     if "max-buckets" in arguments:
         most = listing.max_entries("max-buckets", arguments["max-buckets"])

@@ -27,6 +27,7 @@ from impl.api.s3.wire.responses import (
 )
 from impl.base.model import VERSION_ID_MAX, Head, Version
 from impl.base.request_scope import reserve
+from impl.base.requester import note_list_began
 from impl.base.s3_errors import InvalidArgument
 from impl.base.summary import Summary
 from impl.node.versions.reading import resuming_position, versions_of
@@ -62,18 +63,23 @@ async def objects_v1(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
 
 
 async def objects_v2(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
-    """Serve ListObjectsV2, which returns a page of the bucket's keys, and a continuation token if more follow."""
+    """Serve ListObjectsV2, which returns a page of the bucket's keys, and a continuation token if more follow.
+
+    If the bucket's origin may list from snapshots, the token also says when the list began (see `Cursors.page`).
+    """
     if call.arguments["list-type"] != "2":
         raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
     token, start_after = call.arguments.get("continuation-token"), call.arguments.get("start-after")
-    marker = start_after if token is None else listing.decode_token(token)
+    began_ms = call.request.received_ms if (origin := call.found.origin) and not origin.lists_like_s3 else 0
+    marker, began_ms = (start_after, began_ms) if token is None else listing.decode_token(token)
+    note_list_began(began_ms)
     owner = owner_of(call.found.owner) if call.arguments.get("fetch-owner", "").lower() == "true" else None
     result, keys, headers = await _objects(call, list_keys, marker, owner)
     result = replace(
         result,
         start_after=start_after or None,
         continuation_token=token,
-        next_continuation_token=None if keys.next_marker is None else listing.encode_token(keys.next_marker),
+        next_continuation_token=None if keys.next_marker is None else listing.encode_token(keys.next_marker, began_ms),
         key_count=len(keys.items) + len(keys.common_prefixes),
     )
     return xml_response(result, headers)

@@ -302,11 +302,11 @@ def test_many_small_common_prefixes_are_read_in_large_pages() -> None:
     assert source.calls <= 8
 
 
-@given(st.text(st.characters(codec="utf-8")))
-def test_a_token_gives_back_its_marker(marker: str) -> None:
-    token = encode_token(marker)
+@given(st.text(st.characters(codec="utf-8")), st.integers(0, 2**63))
+def test_a_token_gives_back_its_marker_and_time(marker: str, began_ms: int) -> None:
+    token = encode_token(marker, began_ms)
     assert token.isascii()
-    assert decode_token(token) == marker
+    assert decode_token(token) == (marker, began_ms)
 
 
 @given(st.text(max_size=60) | st.text("abcDEF0189-_=+/", max_size=60))
@@ -321,13 +321,13 @@ def test_a_token_that_was_changed_is_refused(marker: str, data: st.DataObject) -
     at = data.draw(st.integers(0, len(token) - 1))
     changed = token[:at] + data.draw(st.sampled_from("AZaz09-_=")) + token[at + 1 :]
     try:
-        assert decode_token(changed) == marker
+        assert decode_token(changed) == (marker, 0)
     except InvalidArgument:
         pass
 
 
 def test_a_continuation_token_of_an_earlier_release_is_still_valid() -> None:
-    assert decode_token("nsExEwFwaG90b3MvMjAwNi8=") == "photos/2006/"
+    assert decode_token("nsExEwFwaG90b3MvMjAwNi8=") == ("photos/2006/", 0)
 
 
 @pytest.mark.parametrize(
