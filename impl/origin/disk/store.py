@@ -286,9 +286,10 @@ class CacheStore:
             self.evicted_bytes, file.evicted_bytes = self.evicted_bytes + file.evicted_bytes, 0
             return result
         except (apsw.Error, OSError, ValueError, TypeError) as error:  # the last two come from damaged rows
+            reason = str(_first_of(error))
             if self.trouble is None:
-                log.error("the cache's file has failed, and is emptied", file=str(self._path), reason=str(error))
-            self.used_bytes, self.trouble = 0, f"{self._path}: {error}"
+                log.error("the cache's file has failed, and is emptied", file=str(self._path), reason=reason)
+            self.used_bytes, self.trouble = 0, f"{self._path}: {reason}"
             if self.pins.held_bytes:
                 self.changes.add_everything()
             self._close_file()
@@ -330,6 +331,11 @@ class CacheStore:
         self.has_outdated_file = False
         for item in islice(self._extents.items(), STEP_FILES_MAX):  # makes space for a new index, which sweeps the rest
             self._extents.remove(item)
+
+
+def _first_of(error: BaseException) -> BaseException:
+    """Return the error that has led to this one. After a failed commit, for example, the rollback fails too."""
+    return _first_of(error.__context__) if error.__context__ else error
 
 
 def _memory_bytes(name: Name, value: bytes) -> int:

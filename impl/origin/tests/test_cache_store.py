@@ -9,6 +9,7 @@ import apsw
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from impl.base.environment import RealDisk
 from impl.config.limits import ADVANCED_DEFAULTS
@@ -95,19 +96,19 @@ def test_an_extent_that_cannot_be_written_is_reported_and_costs_nothing_else() -
     assert file.read(BODY, len(CONTENT)) and not file.read(other, len(CONTENT))
 
 
-def test_an_error_during_a_checkpoint_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_error_during_a_checkpoint_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """This needs a real file, because APSW raises each error of a simulated disk, even one that SQLite ignores."""
     monkeypatch.setattr(cache_file, "LOG_BYTES", 256 * KIB)
-    connection, limits = apsw.Connection(str(tmp_path / "cache.db")), resource.getrlimit(resource.RLIMIT_FSIZE)
-    file = CacheFile(connection, ExtentFiles(tmp_path / "cache", RealDisk()), GIB, ChangeLog(1))
-    file.change({BODY: bytes(8 * MIB)}, {}, GIB)
+    in_rows, limits = replace(ADVANCED_DEFAULTS, cache_row_bytes_max=GIB), resource.getrlimit(resource.RLIMIT_FSIZE)
+    store = CacheStore(tmp_path / "cache.db", RealDisk(), GIB, lambda: GIB, in_rows)
+    store.with_file(lambda file: file.change({BODY: bytes(8 * MIB)}, {}, GIB), None)
     resource.setrlimit(resource.RLIMIT_FSIZE, (4 * MIB, limits[1]))  # The log can grow, but the database cannot.
     try:
-        with pytest.raises(apsw.Error):
-            file.change({BODY._replace(key=b"other"): bytes(MIB)}, {}, GIB)
+        store.with_file(lambda file: file.change({BODY._replace(key=b"other"): bytes(MIB)}, {}, GIB), None)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
-        connection.close()
+        store.abandon()
+    assert store.trouble == f"{tmp_path}/cache.db: disk I/O error"
 
 
 async def fill(store: CacheStore, count: int) -> None:
