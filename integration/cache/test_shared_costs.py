@@ -64,6 +64,13 @@ def test_reading_the_end_of_an_object_fetches_only_those_pages(nodes: Nodes, mot
     assert len(moto.seen) == (3 if span.endswith("-") else 1)  # an open range: the size, and then its two blocks
 
 
+def test_a_read_is_a_hit_only_if_its_first_bytes_were_cached(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    bucket.origin.put("k", b"body")
+    bucket.clients[0].head_object(Key="k")
+    assert [nodes.request(f"GET /{bucket.name}/k").headers["x-amberio-cache"] for _ in range(2)] == ["miss", "hit"]
+
+
 def test_twelve_cold_readers_share_one_fetch_and_the_cluster_keeps_one_copy(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", LARGE)

@@ -12,7 +12,7 @@ from impl.api.s3.object import objects
 from impl.api.s3.shared import forwarding
 from impl.api.s3.wire import sse
 from impl.base.errors import NegativeResponse, ReplacedMeanwhile
-from impl.base.requester import requested_max_age_s
+from impl.base.requester import current_read, requested_max_age_s
 from impl.base.s3_errors import NoSuchKey
 from impl.base.summary import CHECKSUM_START
 from impl.origin.client.requests import OriginRequest
@@ -79,12 +79,14 @@ async def _from_cache(call: S3Call, shared: SharedBucket, found: Found) -> Respo
         headers = {name: value for name, value in headers.items() if not name.startswith(CHECKSUM_START)}
     if span is not None:
         headers["Content-Range"] = f"bytes {start}-{stop - 1}/{head.size_bytes}"
-    code, pairs = 206 if span else 200, (*(headers | objects.overridden(call)).items(), ("Accept-Ranges", "bytes"))
+    code, headers = 206 if span else 200, {**headers, **objects.overridden(call), "Accept-Ranges": "bytes"}
     if call.request.method == "HEAD" or start == stop:
-        return Response(code, pairs, b"", stop - start)
+        return Response(code, (*headers.items(),), b"", stop - start)
     body = await begun(shared.read(call.key, found, start, stop)) if found.body is None else found.body[start:stop]
+    if found.status == "hit" and (arrival := current_read()) and arrival.has_missed:
+        headers[STATUS] = "miss"  # The entry was cached, but the first bytes were not.
     shared.traffic.count(size_bytes=stop - start)
-    return Response(code, pairs, body, stop - start)
+    return Response(code, (*headers.items(),), body, stop - start)
 
 
 async def _past_cache(call: S3Call, shared: SharedBucket, query: dict[str, str]) -> Response:
