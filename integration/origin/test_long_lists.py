@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
+from impl.api.s3.listing import encode_token
 from impl.origin.client import cursors
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
 from tracegen.amberio.cluster.origin.s3 import location
@@ -54,8 +55,11 @@ def play(home: Path, mode: str, script: Callable[[IncidentSite], Awaitable[None]
         assert not sim.errors_of(attach_and_play(IncidentSite(SimDeployment(sim, paths, ONE, origin), "lists", 1)))
 
 
+@pytest.mark.parametrize("uses_tokens", [True, False])
 @pytest.mark.parametrize(("mode", "requests"), [("shared", 8), ("write_through", 15)])
-def test_a_list_that_outlasts_the_ttl_does_not_begin_again(mode: str, requests: int, tmp_path: Path) -> None:
+def test_a_list_that_outlasts_the_ttl_does_not_begin_again(
+    mode: str, requests: int, uses_tokens: bool, tmp_path: Path
+) -> None:
     """An exclusive bucket asks for one name more than its page has, which takes a second response of this store."""
 
     async def script(site: IncidentSite) -> None:
@@ -63,7 +67,7 @@ def test_a_list_that_outlasts_the_ttl_does_not_begin_again(mode: str, requests: 
         keys, position = await page(site)
         while position:
             await asyncio.sleep(2 * TTL_S)
-            more, position = await page(site, position)
+            more, position = await page(site, position if uses_tokens else f"&start-after={keys[-1]}")
             keys += more
         expect("the keys and the requests", (keys, site.origin.requests["list_objects"]), (KEYS, requests))
 
@@ -73,7 +77,7 @@ def test_a_list_that_outlasts_the_ttl_does_not_begin_again(mode: str, requests: 
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 @pytest.mark.parametrize("earlier_lists", [0, 2])
 def test_a_new_list_shows_a_key_that_is_older_than_the_ttl(mode: str, earlier_lists: int, tmp_path: Path) -> None:
-    """Clients that continue the earlier list ask for the same page at the same time, and may share their miss."""
+    """The new list has begun on another node. Clients of the earlier list may share their miss for the same page."""
 
     async def script(site: IncidentSite) -> None:
         _, position = await page(site)
@@ -83,7 +87,8 @@ def test_a_new_list_shows_a_key_that_is_older_than_the_ttl(mode: str, earlier_li
         site.origin.route("n1").faults.slow_s = 0.2
         earlier = [asyncio.create_task(page(site, position)) for _ in range(earlier_lists)]
         await asyncio.sleep(0.1)
-        expect("the page", (await page(site, "&start-after=f"))[0], "ghi")
+        token = encode_token("f", site.deployment.runtime("n1").context.clock.now_ms())
+        expect("the page", (await page(site, f"&continuation-token={quote(token)}"))[0], "ghi")
         await asyncio.gather(*earlier)
 
     play(tmp_path, mode, script)

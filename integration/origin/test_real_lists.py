@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from impl.origin.client.cursors import PASSED_MAX
 from integration.origin.real_stores import KEY_ID, SECRET, attach, filled, names, running_store
-from integration.support.attached import Attached, refusal
-from integration.support.cluster import Nodes, running
+from integration.support.attached import Attached, BucketClient, refusal
+from integration.support.cluster import Nodes, running, wait_until
 from integration.support.lost_site import RECOVERABLE, Successor
 
 pytestmark = pytest.mark.gate
@@ -160,30 +160,29 @@ def test_a_store_without_versioning_gets_the_delimiter_of_an_exclusive_bucket(st
     assert names(bucket.clients[0]) == ["a/1", "a/2", "a/3"], "the first list has cached no key inside the folder"
 
 
+def listed_through(clients: list[BucketClient]) -> list[str]:
+    """Begin a list, and return the keys of as many pages as there are clients, each of which asks for one page."""
+    found, position = [], dict[str, str]()
+    for client in clients:
+        page = client.list_objects_v2(**position)
+        found += [each["Key"] for each in page["Contents"]]
+        position["ContinuationToken"] = page.get("NextContinuationToken")
+    return found
+
+
 @pytest.mark.deep
 @pytest.mark.parametrize("store", ["minio"], indirect=True)
 def test_a_long_list_does_not_continue_the_snapshot_of_an_earlier_list(store: Any, tmp_path: Path) -> None:
     """The second node keeps a cursor of the first list, which is nearer to the last page than any of the second."""
     origin = filled(store, keys := keys_of({"a/": PASSED_MAX + 2500}))
-    with running(Nodes(tmp_path, 2, preset=RECOVERABLE)) as nodes:
+    with running(Nodes(tmp_path, 2, preset=RECOVERABLE.plus(limits={"http_workers": 2}))) as nodes:
+        wait_until(lambda: nodes.total("http_workers") == 4)
         for mode in ("shared", "write_back"):
             bucket = attach(nodes, origin, mode)
             bucket.admin("POST origin", ttl_s=0)
             first, second = bucket.clients
-
-            def listed(clients: list[Any], **query: str) -> list[str]:
-                found = []
-                for client in clients:
-                    page = client.list_objects_v2(**query)
-                    found += [each["Key"] for each in page["Contents"]]
-                    query["ContinuationToken"] = page.get("NextContinuationToken", "")
-                return found
-
-            listed([second] * 6)
-            origin.put(f"site/{(key := f'z/{mode}/1')}", b"")
-            assert listed([first] * 6 + [second]) == (keys := [*keys, key])
-            listed([second] * 6)
-            origin.put(f"site/{(key := f'z/{mode}/2')}", b"")
-            assert listed([second], StartAfter=keys[5999]) == (keys := [*keys, key])[6000:]
+            listed_through([second] * 6)
+            origin.put(f"site/{(key := f'z/{mode}')}", b"")
+            assert listed_through([first] * 6 + [second]) == (keys := [*keys, key])
             if mode == "shared":
                 nodes.json("origin", "detach", bucket.name)

@@ -38,6 +38,7 @@ class NodeLink:
             arrival.method,
             arrival.reads_all,
             arrival.max_age_s,
+            arrival.list_began_ms,
             name,
         )
         return self._channel.begin(encode((caller, message)))

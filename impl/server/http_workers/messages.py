@@ -73,6 +73,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
     method: str
     reads_all: bool
     max_age_s: int | None
+    list_began_ms: int
     client_request_id: str
 
 

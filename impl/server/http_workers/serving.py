@@ -47,7 +47,8 @@ class WorkerCalls:
         """Execute a worker's encoded call, and return the encoded result. This implements `channel.Serve`."""
         caller, message = self._decode(encoded)
         CLIENT.set(Client(caller.address, caller.account, caller.origin))
-        ARRIVAL.set(arrival := Arrival(caller.arrived_ms, caller.method, caller.reads_all, caller.max_age_s))
+        arrival = Arrival(caller.arrived_ms, caller.method, caller.reads_all, caller.max_age_s, caller.list_began_ms)
+        ARRIVAL.set(arrival)
         arrival.on_miss = (call.note_miss,)
         if named := ClientRequest(caller.client_request_id) if caller.client_request_id else None:
             CLIENT_REQUEST.set(named)
