@@ -127,6 +127,7 @@ def test_a_ready_pin_has_an_object_below_another_object_at_minio(nodes: Nodes, t
     with running_store("minio", tmp_path) as store:
         bucket = attach(nodes, filled(store, ["p/a"]))
         bucket.clients[0].put("p/a/b", b"hidden")
+        bucket.clients[0].head_object(Key="p/a/b")  # waits for the PUT's own HEAD, which could outlast the pin's list
         bucket.admin("POST cache/pin", prefix="p/")
         wait_until(lambda: not bucket.admin("GET cache")["pins"][0]["is_fetching"])
         (pin,) = bucket.admin("GET cache")["pins"]
