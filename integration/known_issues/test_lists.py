@@ -27,6 +27,14 @@ def test_a_late_page_after_a_marker_is_no_older_than_its_reader_allows() -> None
         assert [*store.page("c", 3).names] == [*"def"]
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Some lists read far more names than they return")
+def test_the_first_page_of_an_untested_origin_costs_the_same_whatever_its_first_folder_holds() -> None:
+    stores = [Store("lists_snapshots", (f"a/{key}" for key in range(count)), is_tested=False) for count in (10, 40)]
+    for store in stores:
+        store.page("", 2)
+    assert len(stores[0].queries) == len(stores[1].queries)
+
+
 @pytest.mark.deep
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="SeaweedFS cannot list some keys")
 def test_an_object_that_seaweedfs_does_not_list_can_be_read_after_a_list(
