@@ -96,7 +96,7 @@ WRONG = {
         RETIMED, RELISTED, at(50, "read", MIXED | ONLINE)
     ),
     "earlier headers with a listed time for a read that bypasses the cache": SharedHistory(
-        RETIMED, RELISTED, at(50, "read", MIXED | {"ttl_us": 0})
+        RETIMED, at(30, RENEW, {}), at(30, "read", MIXED | {"ttl_us": 0})
     ),
     "earlier headers with a time that no list has seen": SharedHistory(
         at(25, RENEW, {}), RETIMED, at(50, "read", MIXED)
