@@ -272,14 +272,19 @@ def past(prefix: str) -> str:
 
 
 class Continuation(NamedTuple):
-    """The content of a continuation token: the last name so far, and the time at which the list began, or 0."""
+    """The content of a continuation token.
+
+    Attributes:
+        marker: The name after which the next page begins.
+        began_ms: The time at which the client asked for the list's first page, or 0 if the token has no time.
+    """
 
     marker: str
     began_ms: int = 0
 
 
 def encode_token(marker: str, began_ms: int = 0) -> str:
-    """Encode a `Continuation` as an opaque token, which is valid on any node and after restarts."""
+    """Return an opaque token for these fields of a `Continuation`. It is valid on any node and after restarts."""
     payload = (_TIMED_TOKEN + began_ms.to_bytes(_TIME_BYTES, "big") if began_ms else _UNTIMED_TOKEN) + marker.encode()
     return base64.urlsafe_b64encode(zlib.crc32(payload).to_bytes(4, "big") + payload).decode()
 

@@ -40,8 +40,8 @@ WAITING_MAX: Final = 50_000
 PASSED_MAX: Final = 4000
 """The number of names from which a listing counts as long.
 
-The age of a long listing is judged as of the client's first page. If a node reads this many names without reaching the
-requested page, it may ask for that page with `start-after` instead.
+A long listing may be continued beyond the TTL (see `Cursors.page`). If a node reads this many names without reaching
+the requested page, it may ask for that page with `start-after` instead.
 """
 LONG_WALKS_MAX: Final = 2
 """The number of pages of one origin that may read more than PASSED_MAX names at the same time."""
@@ -154,9 +154,9 @@ class Cursors:
         """Return up to `limit` names after a name, or the first ones if `after` is "". Only a last page is empty.
 
         Args:
-            max_age_s: The age at which a listing that may be a snapshot is begun again. A long listing would then never
-                end, so one that has read PASSED_MAX names need only have been younger when the current request's client
-                began its list. If that time is unknown, the listing goes on at any age.
+            max_age_s: The age at which a listing that may be a snapshot is begun again. A listing that has read
+                PASSED_MAX names is allowed `list_age_s` in addition, because a long list would otherwise never end. If
+                the client's request does not say when its list began, such a listing goes on at any age.
             may_jump: Whether the caller can do without proof of absence. At an origin that `lists_like_s3`, a position
                 far from all cursors is then reached with `start-after`.
 

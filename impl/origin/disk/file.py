@@ -585,9 +585,10 @@ class CacheFile:
 
 
 def _checkpoint_long_log(connection: apsw.Connection, _database: str, log_pages: int) -> int:
-    """Checkpoint the log after a commit if it has reached LOG_BYTES, unless the disk is full. Raises apsw.Error.
+    """Copy SQLite's write-ahead log into the database once the log has LOG_BYTES. SQLite calls this after each commit.
 
-    SQLite's automatic checkpoint would ignore a failed sync, which may have lost pages of the log.
+    A full disk postpones the copy, and any other failure raises apsw.Error. SQLite's automatic checkpoint is not used,
+    because it would ignore a failed sync, which may have lost pages of the log.
     """
     if log_pages * FILE_PAGE_BYTES >= LOG_BYTES:
         with suppress(apsw.FullError):

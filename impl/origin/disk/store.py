@@ -286,7 +286,7 @@ class CacheStore:
             self.evicted_bytes, file.evicted_bytes = self.evicted_bytes + file.evicted_bytes, 0
             return result
         except (apsw.Error, OSError, ValueError, TypeError) as error:  # the last two come from damaged rows
-            reason = str(_first_of(error))
+            reason = str(_root_cause(error))
             if self.trouble is None:
                 log.error("the cache's file has failed, and is emptied", file=str(self._path), reason=reason)
             self.used_bytes, self.trouble = 0, f"{self._path}: {reason}"
@@ -333,9 +333,12 @@ class CacheStore:
             self._extents.remove(item)
 
 
-def _first_of(error: BaseException) -> BaseException:
-    """Return the error that has led to this one. After a failed commit, for example, the rollback fails too."""
-    return _first_of(error.__context__) if error.__context__ else error
+def _root_cause(error: BaseException) -> BaseException:
+    """Return the first exception in the chain that ends with `error`.
+
+    For example, a disk error fails a commit, and the rollback then fails too. Only the first error names the disk.
+    """
+    return _root_cause(error.__context__) if error.__context__ else error
 
 
 def _memory_bytes(name: Name, value: bytes) -> int:
