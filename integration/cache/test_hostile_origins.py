@@ -274,8 +274,12 @@ def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(tmp_path: P
 
 
 def test_many_uploads_of_one_client_wait_for_the_origin_at_once(nodes: Nodes, moto: Moto) -> None:
-    name = attached(nodes, moto).name
+    bucket = attached(nodes, moto)
+
+    def arrived() -> int:  # The origin also gets the background requests of other tests' buckets.
+        return sum(request.startswith(f"PUT /{bucket.origin.bucket}/") for request in moto.seen)
+
     with ThreadPoolExecutor(16) as pool, stalled(moto):
-        puts = [pool.submit(nodes.request, f"PUT /{name}/{number}", bytes(4 * MIB)) for number in range(16)]
-        wait_until(lambda: len(moto.seen) == 16 or any(put.done() for put in puts))
+        puts = [pool.submit(nodes.request, f"PUT /{bucket.name}/{number}", bytes(4 * MIB)) for number in range(16)]
+        wait_until(lambda: arrived() >= 16 or any(put.done() for put in puts))
     assert [put.result().status for put in puts] == [200] * 16
