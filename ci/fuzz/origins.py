@@ -10,7 +10,7 @@ import apsw
 
 from impl.base.environment import RealClock, RealDisk
 from impl.base.errors import InvalidArgument, OriginError, RangeNotSatisfiable
-from impl.origin.bucket.interface import OriginCondition
+from impl.origin.bucket.interface import ListOptions, OriginCondition
 from impl.origin.bucket.s3 import S3Bucket
 from impl.origin.client.client import OriginClient
 from impl.origin.client.link import OriginLink
@@ -51,8 +51,8 @@ _READS: Final[Sequence[tuple[_Read, bytes]]] = (
     (_document(parse), b'200\n\n<DeleteResult xmlns="s3"><Deleted><Key>a&amp;</Key></Deleted></DeleteResult>'),
     (_document(parse), b"503\nretry-after:1\n\n<Error><Code>SlowDown</Code><Message>&#65;</Message></Error>"),
     (lambda client, _: list_page(client, PageQuery("", "", 9, is_grouped=True), max_age_s=0), _LIST),
-    (lambda _, s3: s3.list_objects("a", "a", 9, 0, may_jump=False, is_grouped=False), _LIST),
-    (lambda _, s3: s3.list_objects("", None, 9, 0, may_jump=False, is_grouped=True), _LIST),
+    (lambda _, s3: s3.list_objects("a", "a", 9, ListOptions(), lambda send: send()), _LIST),
+    (lambda _, s3: s3.list_objects("", None, 9, ListOptions(is_grouped=True), lambda send: send()), _LIST),
     (lambda client, _: describe(client, "k"), b"200%b\n\n" % _OBJECT),
     (lambda _, s3: s3.head_object("k"), b"200%b\nx-amz-object-lock-retain-until-date:2030-01-01T00:00:00Z" % _OBJECT),
     (lambda _, s3: s3.get_object("k", 0, 4, None), b"206%b\ncontent-range:bytes 0-3/9\n\nbody" % _OBJECT),

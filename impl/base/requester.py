@@ -70,7 +70,7 @@ class Arrival(msgspec.Struct):
     max_age_s: int | None = None
     """The maximum age of cached responses of an origin that the client accepts, if its Cache-Control sets one."""
     list_began_ms: int = 0
-    """The time at which the client began the list of which it requests a page, or 0 if that is unknown."""
+    """The time at which the client began the list of which it requests a page, or 0 if the request does not say."""
     has_missed: bool = False
     """Whether the request has had to wait for an origin."""
     on_miss: tuple[Callable[[], None], ...] = ()
@@ -104,16 +104,22 @@ def requested_max_age_s() -> int | None:
     return arrival.max_age_s if (arrival := current_read()) else None
 
 
-def note_list_began(at_ms: int) -> None:
-    """Record the `Arrival.list_began_ms` of the current request."""
+def note_list_began(at_ms: int) -> int:
+    """Record and return the `Arrival.list_began_ms` of the current request. With 0, that request begins the list."""
     if (arrival := ARRIVAL.get()) is not None:
-        arrival.list_began_ms = at_ms
+        at_ms = arrival.list_began_ms = at_ms or arrival.at_ms
+    return at_ms
 
 
 def list_age_s(now_ms: int) -> float:
-    """Return the time since the current request's client began its list, or infinity if that is unknown."""
-    arrival = current_read()
-    return max(now_ms - arrival.list_began_ms, 0) / 1000 if arrival and arrival.list_began_ms else math.inf
+    """Return the time since the current request's client began its list.
+
+    A read that does not say so begins a list itself. For any other work the result is infinity, because the cluster's
+    jobs begin each list with its first page, and so with a new listing.
+    """
+    if (arrival := ARRIVAL.get()) is None or not arrival.at_ms or not (arrival.list_began_ms or current_read()):
+        return math.inf
+    return max(now_ms - (arrival.list_began_ms or arrival.at_ms), 0) / 1000
 
 
 def note_miss() -> None:

@@ -106,3 +106,22 @@ def test_a_list_begins_again_if_the_origin_refuses_its_token() -> None:
     store.page("", 2)
     store.refuses_next = True
     assert store.names("b", 2) == [*"cde"]
+
+
+@settings(max_examples=300)
+@given(sizes=st.tuples(st.integers(1, 7), st.integers(1, 7)), turns=st.lists(st.booleans(), max_size=20))
+def test_a_list_shows_all_keys_from_before_its_first_page_beside_an_older_list(
+    sizes: tuple[int, int], turns: list[bool]
+) -> None:
+    store = Store("lists_snapshots", old := "acegikmoqsuwy")
+    older = store.page("", sizes[0]).next_after
+    for key in (new := "bdfhjlnprtvxz"):
+        store.put(key)
+    names, newer, *_ = store.page("", sizes[1])
+    for is_turn_of_older in turns:
+        if is_turn_of_older and older:
+            older = store.page(older, sizes[0]).next_after
+        elif newer:
+            more, newer, *_ = store.page(newer, sizes[1])
+            names |= more
+    assert [*names, *store.names(newer, sizes[1])] == sorted(old + new)

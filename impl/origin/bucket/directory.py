@@ -15,10 +15,12 @@ from impl.base.environment import Clock
 from impl.base.errors import NotAtOrigin, ObjectRefused, OriginError, OriginRefused, OriginUnavailable
 from impl.origin.bucket.interface import (
     PAGE_MAX,
+    ListOptions,
     ObjectLabel,
     OriginCondition,
     OriginObject,
     OriginPage,
+    Retried,
     UploadedPart,
 )
 from impl.origin.bucket.tree import DirectoryTree, ObjectMetadata, PartFile
@@ -68,10 +70,10 @@ class DirectoryBucket:
         await self._run(partial(self._tree.delete, key, if_match), key)
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
+        self, prefix: str, after: str | None, limit: int, options: ListOptions, retried: Retried
     ) -> OriginPage:
-        assert not is_grouped, "a directory is never asked for common prefixes"
-        return await self.sample_objects(prefix, after, limit)  # A directory omits nothing.
+        assert not options.is_grouped, "a directory is never asked for common prefixes"
+        return await retried(partial(self.sample_objects, prefix, after, limit))  # A directory omits nothing.
 
     async def list_folders(self, prefix: str) -> Sequence[str]:
         folders: dict[str, None] = {}

@@ -8,11 +8,12 @@ a reader sees one object or the other, never a mixture. Reads and lists see ever
 them.
 """
 
+import math
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from email.utils import format_datetime, parsedate_to_datetime
-from typing import Final, Protocol, runtime_checkable
+from typing import Final, NamedTuple, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
@@ -81,6 +82,36 @@ class OriginPage(msgspec.Struct, frozen=True):
     proves_absence: bool = True
     folders: tuple[str, ...] = ()
     """The common prefixes of a list with a delimiter. They count towards its limit, and can be its token."""
+
+
+class ListOptions(NamedTuple):
+    """How an origin is listed. The first three attributes are the arguments of `Cursors.page` with the same names.
+
+    Attributes:
+        max_age_s: The age up to which an earlier listing may be continued.
+        lifetime_s: The age beyond which not even a long listing is continued.
+        may_jump: Whether a page far from all earlier ones may be requested without listing the keys before it. This
+            must be false if a decision rests on the absence of a key.
+        is_grouped: Whether to send the delimiter `/`. The origin must not be a directory then.
+        timeout_s: The time to wait for each of the origin's responses, including retries. A page may take many.
+    """
+
+    max_age_s: float = 0
+    lifetime_s: float = math.inf
+    may_jump: bool = False
+    is_grouped: bool = False
+    timeout_s: float | None = None
+
+
+DEFAULT_OPTIONS: Final = ListOptions()
+
+T = TypeVar("T")
+
+
+class Retried(Protocol):
+    """A function that queues one request to an origin, repeats it after transient errors, and returns its result."""
+
+    async def __call__(self, request: Callable[[], Awaitable[T]], /) -> T: ...
 
 
 class OriginObject(msgspec.Struct, frozen=True):
@@ -267,25 +298,15 @@ class OriginBucket(Protocol):
         ...
 
     async def list(
-        self,
-        prefix: str = "",
-        token: str | None = None,
-        limit: int = PAGE_MAX,
-        *,
-        max_age_s: float = 0,
-        may_jump: bool = False,
-        is_grouped: bool = False,
+        self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX, options: ListOptions = DEFAULT_OPTIONS
     ) -> OriginPage:
         """Return a page of up to `limit` objects whose keys begin with `prefix`.
 
         `token` is None for the first page, and otherwise the key after which the page begins, such as the `next_token`
         of the previous page. Objects that are written during a list may or may not appear in it.
 
-        A page far from all earlier ones costs a listing of the keys before it. `may_jump` avoids that where possible
-        (`Cursors.page`), and must be false if a decision rests on the absence of a key. The page may come from a
-        listing that began up to `max_age_s` ago, as that method explains.
-
-        If `is_grouped` is true, the request has the delimiter `/`. The origin must not be a directory then.
+        A page far from all earlier ones costs a listing of the keys before it. Raises TimeoutError if a response takes
+        longer than the options allow.
         """
         ...
 
@@ -446,9 +467,12 @@ class BucketBackend(Protocol):
         ...
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
+        self, prefix: str, after: str | None, limit: int, options: ListOptions, retried: Retried
     ) -> OriginPage:
-        """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
+        """Return a page of the objects whose keys sort after `after`. The page's token is its last key.
+
+        Unlike the other methods, this one may need any number of requests, so it passes each of them to `retried`.
+        """
         ...
 
     async def sample_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage: ...

@@ -7,11 +7,11 @@ passed in.
 import asyncio
 import copy
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 import structlog
@@ -30,6 +30,7 @@ from impl.base.errors import (
 from impl.origin.bucket.interface import (
     ALWAYS,
     CONTENT_TYPE,
+    DEFAULT_OPTIONS,
     DIGEST_NAME,
     NO_METADATA,
     PAGE_MAX,
@@ -37,6 +38,7 @@ from impl.origin.bucket.interface import (
     BucketBackend,
     Fetched,
     Guard,
+    ListOptions,
     ObjectLabel,
     OriginCondition,
     OriginObject,
@@ -54,6 +56,8 @@ from impl.origin.bucket.native import NativeRequests, NativeVersion
 from impl.origin.bucket.retries import GuardedRequests, InDoubt, OriginLimits, RetriedRequests
 from impl.origin.client.link import OriginLink
 from impl.protocol.retention import NO_LOCK, ObjectLock
+
+T = TypeVar("T")
 
 PARTS_MAX: Final = 10_000
 """The maximum number of parts that S3 accepts for one object."""
@@ -171,19 +175,14 @@ class RemoteBucket:
         await self._requests.ask("delete_object", partial(self._bucket.delete_object, key, if_match))
 
     async def list(
-        self,
-        prefix: str = "",
-        token: str | None = None,
-        limit: int = PAGE_MAX,
-        *,
-        max_age_s: float = 0,
-        may_jump: bool = False,
-        is_grouped: bool = False,
+        self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX, options: ListOptions = DEFAULT_OPTIONS
     ) -> OriginPage:
+        async def retried(request: Callable[[], Awaitable[T]]) -> T:
+            async with asyncio.timeout(options.timeout_s):
+                return await self._requests.ask("list_objects", request)
+
         check_page(token, limit)
-        return await self._requests.ask(
-            "list_objects", partial(self._bucket.list_objects, prefix, token, limit, max_age_s, may_jump, is_grouped)
-        )
+        return await self._bucket.list_objects(prefix, token, limit, options, retried)
 
     async def sample(self, prefix: str, after: str | None = None, limit: int = 1) -> OriginPage:
         check_page(after, limit)

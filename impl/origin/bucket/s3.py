@@ -46,11 +46,13 @@ from impl.origin.bucket.interface import (
     MD5_CHARS,
     MD5_NAME,
     PUTS_MAX,
+    ListOptions,
     ObjectLabel,
     OriginCondition,
     OriginEntry,
     OriginObject,
     OriginPage,
+    Retried,
     UploadedPart,
 )
 from impl.origin.bucket.labels import CLUSTER, WRITE
@@ -150,12 +152,19 @@ class S3Bucket:
         await self._call("delete_object", given, missing=OriginChanged)
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
+        self, prefix: str, after: str | None, limit: int, options: ListOptions, retried: Retried
     ) -> OriginPage:
         client = await self._client()
-        scope = Scope(client.origin, prefix, is_grouped)
-        page = await client.link.cursors.page(self._list, scope, after or "", limit, max_age_s, may_jump=may_jump)
-        folder_of = PageQuery(prefix, "", limit, is_grouped).folder_of
+        page = await client.link.cursors.page(
+            lambda query: retried(partial(self._list, query)),
+            Scope(client.origin, prefix, options.is_grouped),
+            after or "",
+            limit,
+            options.max_age_s,
+            lifetime_s=options.lifetime_s,
+            may_jump=options.may_jump,
+        )
+        folder_of = PageQuery(prefix, "", limit, options.is_grouped).folder_of
         objects = _entries({name: each for name, each in page.names.items() if not folder_of(name)})
         folders = tuple(dict.fromkeys(filter(None, map(folder_of, page.names))))
         return OriginPage(objects, page.next_after, page.age_s, page.proves_absence, folders)

@@ -14,6 +14,7 @@ such a page before it is shown or cached.
 """
 
 import asyncio
+import math
 from bisect import bisect_right
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -149,14 +150,22 @@ class Cursors:
         self._long_walks = asyncio.Semaphore(LONG_WALKS_MAX)
 
     async def page(
-        self, send: SendList, scope: Scope, after: str, limit: int, max_age_s: float, *, may_jump: bool = False
+        self,
+        send: SendList,
+        scope: Scope,
+        after: str,
+        limit: int,
+        max_age_s: float,
+        *,
+        lifetime_s: float = math.inf,
+        may_jump: bool = False,
     ) -> ListedPage:
         """Return up to `limit` names after a name, or the first ones if `after` is "". Only a last page is empty.
 
         Args:
             max_age_s: The age at which a listing that may be a snapshot is begun again. A listing that has read
-                PASSED_MAX names is allowed `list_age_s` in addition, because a long list would otherwise never end. If
-                the client's request does not say when its list began, such a listing goes on at any age.
+                PASSED_MAX names is allowed `list_age_s` in addition, because a long list would otherwise never end.
+            lifetime_s: The age at which such a listing is begun again in any case.
             may_jump: Whether the caller can do without proof of absence. At an origin that `lists_like_s3`, a position
                 far from all cursors is then reached with `start-after`.
 
@@ -165,9 +174,9 @@ class Cursors:
                 first, another call continues where this one has stopped.
         """
         may_jump = may_jump and scope.origin.lists_like_s3
-        cursor, oldest_s = self._nearest(scope, after), self._clock.monotonic_s() - max_age_s
-        if cursor and cursor.count >= PASSED_MAX:
-            oldest_s -= list_age_s(self._clock.now_ms())
+        if (cursor := self._nearest(scope, after)) and cursor.count >= PASSED_MAX:
+            max_age_s += list_age_s(self._clock.now_ms())
+        oldest_s = self._clock.monotonic_s() - min(max_age_s, lifetime_s)
         if cursor and (scope.origin.lists_like_s3 or cursor.began_s > oldest_s):
             try:
                 return await self._walk(send, scope, cursor, after, limit, may_jump)

@@ -137,13 +137,14 @@ class KnownKeys:
         """
         note = self._index.note(tier.id, [query.keys]) if must_publish else self._try_note(tier, query.keys)
         if (exchange := await note) is None:
-            return _range_of(tier, (await _page_of(tier, ask, query)).page)
+            listed = await _page_of(tier, ask, query)
+            return _range_of(tier, listed.page)._replace(age_s=listed.age_s)
         page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
         publish, seen = self._index.publish if must_publish else self._try_publish, replace(seen, is_exclusive=True)
         if await publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen):
             read_page = partial(self._index.page, tier.id, query, ANY_AGE)
             self._index.repairs.start((tier.id, query), read_page, partial(self.refresh_page, tier, query, ask))
-        return _range_of(tier, page)
+        return _range_of(tier, page)._replace(age_s=page.age_s)
 
     async def refresh_page(self, tier: OriginTier, query: PageQuery, ask: ListOrigin) -> Page:
         """List a page at the origin for the index, and return it. No client may see the result. Raises AmberioError."""

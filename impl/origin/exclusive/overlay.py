@@ -42,20 +42,20 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, is_listed, listed_bytes
 from impl.node.interface import Listing
 from impl.node.store import ListQuery
-from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
+from impl.origin.bucket.interface import DEFAULT_OPTIONS, PAGE_MAX, ListOptions, OriginEntry
 from impl.origin.client.listing import REQUESTS_PER_PAGE_MAX
 from impl.origin.definition import origin_of
 from impl.origin.exclusive.known import EvictedEntry, FolderEntry, OriginRange, ttl_s
 from impl.origin.exclusive.lookup import Lookup, decides
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
-from impl.origin.exclusive.trace import LookupTrace
+from impl.origin.exclusive.trace import Asked, LookupTrace
 from impl.protocol.cache import PageQuery
 from impl.protocol.key_ranges import END
 from impl.protocol.lineage import is_multipart
 
 LIST_S: Final = 30.0
-"""The timeout for one page of an origin's list, including all retries. AWS's clients give up after a minute."""
+"""The timeout for one response to a list, including all retries. AWS's clients give up after a minute."""
 _IN_BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]/.", re.DOTALL)
 _AFTER_RESERVED: Final = "~"
 """A name that sorts after the name of every reserved folder."""
@@ -229,33 +229,39 @@ class Overlay:
 
         If the index's `query` for this page is given, the origin's response is published.
 
-        `is_read` is true for a client's ListObjects, which only needs the page. It may jump (`OriginBucket.list`), and
+        `is_read` is true for a client's ListObjects, which only needs the page. It may jump (`ListOptions`), and
         ignores errors of the index. Warming does neither, because the page would not be cached.
         """
-        asked = self._trace.begin()
+        responses: list[tuple[OriginTier, Asked, float]] = []
         entries: Entries = {}
         ends: list[str] = []
         for tier in sources:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
-            # Only the index can correct a page from an earlier listing.
-            ask = partial(list_entries, tier, max_age_s=ttl_s(tier) if query else 0, may_jump=is_read)
+            asked, lifetime_s = self._trace.begin(), tier.list_lifetime_s(self._settings.shipping)
+            # A response may be used for half of the lifetime, and the next page must arrive within that time too.
+            options = ListOptions(ttl_s(tier) if query or current_read() else 0, lifetime_s / 3, may_jump=is_read)
+            ask = partial(list_entries, tier, options=options)
             if query:
                 found = await self._lookup.known.record_page(tier, query, ask, must_publish=not is_read)
             else:
                 found = await ask(prefix, rows, after)
             entries |= await self._visible(tier, found)
             ends += filter(None, (found.end,))
-        self._trace.ask(asked, prefix, "list")
+            self._trace.ask(asked, prefix, "list")
+            snapshot_s = 0 if tier.origin.lists_like_s3 else found.age_s or 0
+            responses.append((tier, asked._replace(at_s=asked.at_s - snapshot_s), lifetime_s))
         own = await self._registers(prefix, rows, after, with_older, bool(query and query.is_grouped))
         read_s = self._clock.monotonic_s()
-        if read_s - asked.at_s >= self._lookup.valid_s:
-            raise self._lookup.too_slow(prefix)
+        for _, asked, lifetime_s in responses:
+            if read_s - asked.at_s >= lifetime_s / 2:
+                raise OriginUnavailable(f"listing {prefix!r} at its origin takes over {lifetime_s / 2:g} s; try again")
         for path, head in own.items:
             if path in entries and decides(await self._resolver.route(path), head):
                 del entries[path]
-        overruled = ((head, entries[path][0].id) for path, head in own.items if path in entries)
-        self._trace.answer(asked, prefix, read_s, overruled)
+        for tier, asked, lifetime_s in responses:
+            overruled = ((head, tier.id) for path, head in own.items if path in entries and entries[path][0] is tier)
+            self._trace.answer(asked, prefix, read_s, overruled, lifetime_s)
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
 
     async def _registers(
@@ -354,10 +360,9 @@ async def list_entries(
     after: str | None,
     is_grouped: bool = False,
     *,
-    max_age_s: float = 0,
-    may_jump: bool = False,
+    options: ListOptions = DEFAULT_OPTIONS,
 ) -> OriginRange:
-    """Ask an origin for a page of its entries by path. The last three arguments are as for `OriginBucket.list`."""
+    """Ask an origin for a page of its entries by path. This is a `ListOrigin` once `tier` is bound."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
     if after is not None and not after.startswith(prefix):
@@ -367,14 +372,10 @@ async def list_entries(
     if tier.excess_bytes(prefix) > 0:
         return OriginRange({}, None)
     token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
-    is_proven = True
+    options, is_proven = options._replace(is_grouped=is_grouped, timeout_s=LIST_S), True
     for _ in range(REQUESTS_PER_PAGE_MAX):
         try:
-            async with asyncio.timeout(LIST_S):
-                request = tier.origin_bucket.list(
-                    tier.key_of(prefix), token, rows, max_age_s=max_age_s, may_jump=may_jump, is_grouped=is_grouped
-                )
-                page = await unless_client_leaves(request)
+            page = await unless_client_leaves(tier.origin_bucket.list(tier.key_of(prefix), token, rows, options))
         except TimeoutError:
             tier.monitor.failed(failure := OriginUnavailable(f"no response to a list within {LIST_S:g} s"))
             raise failure from None

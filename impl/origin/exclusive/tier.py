@@ -30,7 +30,7 @@ from impl.base.model import (
     version_id_of,
     version_path,
 )
-from impl.config.tiers import KEY_BYTES_MAX, Mode, mode_by_rules
+from impl.config.tiers import KEY_BYTES_MAX, Mode, ShippingSettings, mode_by_rules
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels, records
@@ -95,6 +95,13 @@ class OriginTier:
     def trouble(self) -> str | None:
         """The reason why nothing can be shipped to the origin, or None if no problem is known."""
         return self.fence.refusal or self.fence.read_failure or self.monitor.link.traffic.trouble
+
+    def list_lifetime_s(self, settings: ShippingSettings) -> float:
+        """Return the time for which a register must outlast its last change at this origin (`Lifetime` in Lookup.tla).
+
+        Unless the origin lists like S3, a page may be as old as its whole listing, so the time of lookups is too short.
+        """
+        return settings.lookup_lifetime_s + (0 if self.origin.lists_like_s3 else settings.request_lifetime_s)
 
     async def refuse_if_fenced(self, *, renews: bool = False) -> None:
         """Raise Fenced if the origin is known to belong to another site. Call this before accepting a write.

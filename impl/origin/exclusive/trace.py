@@ -30,7 +30,7 @@ class LookupTrace:
     def __init__(self, context: NodeContext) -> None:
         self._tracer = context.tracer
         self._clock = context.clock
-        self._lifetime_ms = int(context.settings.shipping.lookup_lifetime_s * 1000)
+        self._lifetime_s = context.settings.shipping.lookup_lifetime_s
 
     def begin(self) -> Asked:
         """Return the time and the id of a request that is about to be sent."""
@@ -48,18 +48,25 @@ class LookupTrace:
                 events.Ask(lookup=asked.id, subject=subject, source=source, etag=etag, is_hidden=is_hidden)
             )
 
-    def answer(self, asked: Asked, subject: str, read_s: float, overruled: Iterable[tuple[Head | None, str]]) -> None:
+    def answer(
+        self,
+        asked: Asked,
+        subject: str,
+        read_s: float,
+        overruled: Iterable[tuple[Head | None, str]],
+        lifetime_s: float | None = None,
+    ) -> None:
         """Emit the event Answer, which says that an origin's response is used in place of registers.
 
         `overruled` has the head that was found for each path of the response, with the id of the origin. Those heads
-        had been read by the monotonic time `read_s`.
+        had been read by the monotonic time `read_s`. A list passes the `list_lifetime_s` of its origin as `lifetime_s`.
         """
         if asked.id:
             answer = events.Answer(
                 lookup=asked.id,
                 subject=subject,
                 age_ms=_ms(read_s - asked.at_s),
-                lifetime_ms=self._lifetime_ms,
+                lifetime_ms=_ms(lifetime_s or self._lifetime_s),
                 found_register=any(head and (head.version_ids or head.origin == origin) for head, origin in overruled),
             )
             self._tracer.emit(answer)
@@ -75,21 +82,24 @@ class LookupTrace:
                 lookup=asked.id,
                 subject=path,
                 age_ms=_ms((vacant_at_s or self._clock.monotonic_s()) - asked.at_s),
-                lifetime_ms=self._lifetime_ms,
+                lifetime_ms=_ms(self._lifetime_s),
                 etag=head.origin_etag,
                 found_register=len(head.recent) > 1 and head.recent[-2].generation != (seen and seen.generation),
                 was_forgotten=vacant_at_s is not None,
             )
             self._tracer.emit(event)
 
-    def forget(self, path: str, head: Head, published: events.Published, waited_s: float) -> None:
-        """Emit the event Forget for the eviction of a head whose shipment was finalized `waited_s` ago."""
+    def forget(self, path: str, head: Head, published: events.Published, waited_s: float, lifetime_s: float) -> None:
+        """Emit the event Forget for the eviction of a head whose shipment was finalized `waited_s` ago.
+
+        `lifetime_s` is the `list_lifetime_s` of the head's origin.
+        """
         if eviction := self._tracer.new_id():
             event = events.Forget(
                 lookup=eviction,
                 subject=path,
                 age_ms=_ms(waited_s),
-                lifetime_ms=self._lifetime_ms,
+                lifetime_ms=_ms(lifetime_s),
                 is_deleted=head.deleted,
                 published=published,
             )

@@ -10,6 +10,7 @@ from impl.base.errors import OriginConflict, ReplacedMeanwhile
 from impl.base.model import Head, inline_limit_bytes, version_path
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
+from impl.origin.bucket.interface import ListOptions
 from impl.origin.client.client import patiently
 from impl.origin.definition import Origin
 from impl.origin.exclusive.fetcher import body_of as body_of_head
@@ -168,7 +169,7 @@ class ExclusiveSource:
         return sorted(objects, key=lambda each: each.key), stop
 
     async def list_origin(self, query: PageQuery, max_age_s: float) -> Page:
-        ask = partial(list_entries, self.tier, max_age_s=max_age_s)
+        ask = partial(list_entries, self.tier, options=ListOptions(max_age_s))
         return await self.tiering.lookup.known.refresh_page(self.tier, query, ask)
 
     async def refresh(self, key: str) -> None:

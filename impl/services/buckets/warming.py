@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.errors import AmberioError, NegativeResponse, ReplacedMeanwhile
+from impl.base.requester import note_list_began
 from impl.node.interface import ObjectNode
 from impl.origin.client.client import patiently
 from impl.origin.definition import Origin
@@ -32,12 +33,14 @@ PIN_REPORTS_MAX: Final = 5
 class Position(msgspec.Struct, frozen=True, array_like=True):
     """The point at which warming resumes: all keys up to `after` are fetched, and `offset` bytes of the next key.
 
-    If `is_checking` is true, all keys are fetched, and those before `after` are checked too.
+    If `is_checking` is true, all keys are fetched, and those before `after` are checked too. `began_ms` is the time of
+    the first step, which decides how old a listing of the origin may be (see `Cursors.page`).
     """
 
     after: str = ""
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**60)] = 0
     is_checking: bool = False
+    began_ms: Annotated[int, msgspec.Meta(ge=0, le=2**60)] = 0
 
 
 class WarmingStep(msgspec.Struct):
@@ -63,6 +66,7 @@ async def warm(node: ObjectNode, caches: CacheService, origin: Origin, prefix: K
     """
     step = WarmingStep()
     if not position.is_checking:
+        position = replace(position, began_ms=note_list_began(position.began_ms))
         if origin.is_shared:
             step = await _warm_shared(caches.cache.shared(prefix.bucket, origin), prefix.key, position)
         else:
@@ -132,7 +136,7 @@ async def _warm_exclusive(
 
 def _folder_key(prefix: str, position: Position) -> str:
     """Return the key `a` in the first step for the prefix `a/`, and otherwise "". Clients such as pyarrow read it."""
-    return prefix[:-1] if position == Position() and prefix.endswith("/") else ""
+    return prefix[:-1] if not (position.after or position.offset) and prefix.endswith("/") else ""
 
 
 async def _read(node: ObjectNode, path: str, span: range, *, is_last: bool) -> None:
@@ -161,7 +165,7 @@ def _planned(
             offset, is_truncated = span.stop, True
             break
         after, offset = key, 0
-    return WarmingStep(next=Position(after, offset) if is_truncated else None), spans
+    return WarmingStep(next=replace(position, after=after, offset=offset) if is_truncated else None), spans
 
 
 async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int, step: WarmingStep) -> None:

@@ -72,8 +72,7 @@ async def objects_v2(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
     token, start_after = call.arguments.get("continuation-token"), call.arguments.get("start-after")
     began_ms = call.request.received_ms if (origin := call.found.origin) and not origin.lists_like_s3 else 0
     marker, began_ms = (start_after, began_ms) if token is None else listing.decode_token(token)
-    if token or not start_after:  # A client may also send start-after for each page, like a marker.
-        note_list_began(began_ms)
+    note_list_began(began_ms)
     owner = owner_of(call.found.owner) if call.arguments.get("fetch-owner", "").lower() == "true" else None
     result, keys, headers = await _objects(call, list_keys, marker, owner)
     result = replace(

@@ -9,10 +9,12 @@ from impl.base.environment import Disk, RealClock, RealDisk, RealRandom
 from impl.base.errors import NotAtOrigin
 from impl.origin.bucket.directory import DirectoryBucket
 from impl.origin.bucket.interface import (
+    ListOptions,
     ObjectLabel,
     OriginCondition,
     OriginObject,
     OriginPage,
+    Retried,
     UploadedPart,
 )
 from impl.origin.bucket.remote import RemoteBucket
@@ -96,9 +98,9 @@ class StubBucket:
         await self.after("delete_object")
 
     async def list_objects(
-        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool, is_grouped: bool
+        self, prefix: str, after: str | None, limit: int, options: ListOptions, retried: Retried
     ) -> OriginPage:
-        return await self.sample_objects(prefix, after, limit)
+        return await retried(lambda: self.sample_objects(prefix, after, limit))
 
     async def list_folders(self, prefix: str) -> Sequence[str]:
         return ()

@@ -192,8 +192,8 @@ class RowEvictor:
     def _may_drop(self, path: str, register: Register) -> bool:
         """Return whether a whole register may be evicted now.
 
-        The register must outlast the lookups that began before its last shipment (Forget in Lookup.tla), and those of
-        its requests that could replace an object (NamesNoBytes in TieringMC.tla).
+        The register must outlast the lookups and listings that began before its last shipment (Forget in Lookup.tla),
+        and those of its requests that could replace an object (NamesNoBytes in TieringMC.tla).
         """
         head, settings = register.head, self._context.settings.shipping
         if head is None or attribute(head.attributes, FOREIGN):
@@ -203,10 +203,11 @@ class RowEvictor:
         if head.is_imported and head.lineage is None:
             return self._comes_back(path, head)
         self.changed(path, register)  # it may be older than this process
-        if path not in self._final_since:
+        if path not in self._final_since or (tier := self._resolver.latest(path)) is None:
             return False
         is_harmless = only_creates(head) and self._confirmation.checks_conditions(path, head, own_operations(head))
-        wait_s = settings.lookup_lifetime_s + (0 if is_harmless else settings.request_lifetime_s)
+        requests_s = settings.lookup_lifetime_s + (0 if is_harmless else settings.request_lifetime_s)
+        wait_s = max(requests_s, tier.list_lifetime_s(settings))
         return self._context.clock.monotonic_s() - self._final_since[path][1] >= wait_s
 
     def _comes_back(self, path: str, head: Head) -> bool:
@@ -252,7 +253,8 @@ class RowEvictor:
             write_id = f"evict-{context.random.token()}"
             change = Evict(head.generation) if head.deleted else Forget(write_id, same, context.clock.now_ms())
             if (final := self._final_since.get(path)) and final[0] == head.generation:
-                self._trace.forget(path, head, published, context.clock.monotonic_s() - final[1])
+                lifetime_s = tier.list_lifetime_s(context.settings.shipping)
+                self._trace.forget(path, head, published, context.clock.monotonic_s() - final[1], lifetime_s)
             left = (await self._coordinator.run(path, change)).result.head
             self.evicted["registers"] += left is not None and left.is_dropped
 
