@@ -326,12 +326,14 @@ class Generations:
         later = takewhile(lambda each: each[0] > note.generation, reversed(self._log))
         return [keys for _, _, origin, kind, keys in later if kind == change and origin == origin_id]
 
-    def since_time(self, since_s: float, origin_id: str) -> list[KeyRange]:
-        """Return an origin's ranges with any change since a time, and also all keys if the log begins after it."""
+    def since_time(self, since_s: float, origin_id: str) -> list[tuple[Change, KeyRange]]:
+        """Return an origin's changes since a time, as far as the log has them. `reaches` says whether it has all."""
         later = takewhile(lambda each: each[1] >= since_s, reversed(self._log))
-        complete_after_s = self._log[0][1] if self.latest > len(self._log) else self._began_s
-        ranges = [keys for _, _, origin, _, keys in later if origin == origin_id]
-        return ranges if since_s > complete_after_s else [below(""), *ranges]
+        return [(kind, keys) for _, _, origin, kind, keys in later if origin == origin_id]
+
+    def reaches(self, since_s: float) -> bool:
+        """Return whether the log has all changes since a time."""
+        return since_s > (self._log[0][1] if self.latest > len(self._log) else self._began_s)
 
     def remembers(self, note: Note) -> bool:
         """Return whether the log has all changes since a note that this process has taken."""

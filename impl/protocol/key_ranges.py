@@ -73,3 +73,8 @@ def first_overlap(keys: KeyRange, ranges: Sequence[KeyRange]) -> KeyRange | None
     """Return the first of some ranges that overlaps `keys`, or None. The ranges must be disjoint and in order."""
     at = bisect_right(ranges, keys.start, key=lambda each: each.stop)
     return ranges[at] if at < len(ranges) and ranges[at].overlaps(keys) else None
+
+
+def is_covered(keys: KeyRange, ranges: Sequence[KeyRange]) -> bool:
+    """Return whether one of some sorted, disjoint ranges contains all these keys."""
+    return (first := first_overlap(keys, ranges)) is not None and first.start <= keys.start and keys.stop <= first.stop

@@ -25,6 +25,7 @@ from impl.origin.pages.calls import (
     AbandonWrite,
     CacheCall,
     CacheCalls,
+    Doubts,
     FindDoubts,
     Found,
     Key,
@@ -94,6 +95,9 @@ class OriginsPage(NamedTuple):
     page: Page
     age_s: float | None
     proves_absence: bool
+
+
+AskPage = Callable[[PageQuery], Awaitable[OriginsPage]]
 
 
 class Index:
@@ -172,20 +176,25 @@ class Index:
         await self._calls.ask_most(calls, type(None), 0)
 
     async def observe_page(
-        self, exchange: Exchange, query: PageQuery, ask: Callable[[PageQuery], Awaitable[OriginsPage]]
+        self, exchange: Exchange, query: PageQuery, ask: AskPage, ask_anew: AskPage | None = None
     ) -> tuple[Page, Observation]:
         """List a page at the origin with `ask`, and return the page with what may be published of it (spec: Ask).
 
         A page that continues an earlier listing is corrected first (rechecks.py), and has the age of that listing.
-        Errors of `ask` propagate.
+        If it cannot be corrected, it is replaced by the result of `ask_anew`, which must begin a new listing. A caller
+        may omit that function if the origin has no snapshots, or if registers overrule the page. Errors of both
+        functions propagate.
         """
         rest, is_proven = query, True
         while True:
             page, age_s, proves_absence = await ask(rest)
-            is_proven &= proves_absence
-            if age_s is not None and (names := await self._doubts(exchange, rest, page, age_s)):
+            doubts = Doubts() if age_s is None else await self._doubts(exchange, rest, page, age_s)
+            if doubts.has_unnamed and ask_anew:
+                page, age_s, proves_absence = await ask_anew(rest)
+            elif names := doubts.names:
                 current = {name: (await ask(PageQuery(name, "", 1, query.is_grouped))).page for name in names}
                 page = page.corrected(rest, current, names[-1] if len(names) == RECHECKS_MAX else page.next_after)
+            is_proven &= proves_absence
             if page.objects or page.folders or page.next_after is None:
                 return replace(page, age_s=age_s or 0.0), page.observation(query) if is_proven else page.presences()
             rest = replace(query, after=page.next_after)
@@ -238,16 +247,17 @@ class Index:
         if sum(node in nodes for node in term.replicas) >= term.majority:
             await self._terms.end(term)
 
-    async def _doubts(self, exchange: Exchange, query: PageQuery, page: Page, age_s: float) -> list[str]:
-        """Return the first names of a page that any of a majority of replicas has seen change in the last `age_s`."""
+    async def _doubts(self, exchange: Exchange, query: PageQuery, page: Page, age_s: float) -> Doubts:
+        """Return the parts of a page that any of a majority of replicas has seen change in the last `age_s`."""
         majority = (await self._terms.current()).majority
         calls = {
             node: FindDoubts(exchange.origin_id, note, age_s, query, page) for node, note in exchange.notes.items()
         }
-        found = await self._calls.ask_most(calls, list[str], majority)
+        found = await self._calls.ask_most(calls, Doubts, majority)
         if len(found) < majority:
             raise NotReady(_NO_MAJORITY)
-        return sorted(set[str]().union(*found.values()))[:RECHECKS_MAX]
+        names = {name for each in found.values() for name in each.names}
+        return Doubts(sorted(names)[:RECHECKS_MAX], any(each.has_unnamed for each in found.values()))
 
     async def _grouped_from_keys(self, origin_id: str, query: PageQuery, freshness: Freshness) -> Page | None:
         """Put a grouped page together from ungrouped ones, or return None if one of those is not known.

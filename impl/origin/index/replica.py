@@ -17,11 +17,12 @@ from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
-from impl.origin.index.rechecks import doubtful_names
+from impl.origin.index.rechecks import doubts_about
 from impl.origin.index.table import IndexTable, Scanner
 from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, states, time_ms
 from impl.origin.pages.calls import (
     AbandonWrite,
+    Doubts,
     Drop,
     FindDoubts,
     Found,
@@ -33,7 +34,7 @@ from impl.origin.pages.calls import (
     TakeNote,
 )
 from impl.protocol.cache import Entry, Fact, Generations, Note, Scan, age_s, cut
-from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_within, next_key, only, union
+from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_covered, is_within, next_key, only, union
 
 ENTRY_MEMORY_BYTES: Final = 4096
 """The memory that a decoded entry is assumed to take, with its key and headers."""
@@ -113,15 +114,15 @@ class IndexReplica:
         """Accept the responses to background requests again for the keys of a write that has failed."""
         await self._store.on_thread(partial(self._end_writes, call.origin_id, call.keys))
 
-    async def doubts(self, call: FindDoubts) -> list[str]:
-        """Return the names of a page that the origin should be asked for again."""
+    async def doubts(self, call: FindDoubts) -> Doubts:
+        """Return the parts of a page that the origin should be asked for again."""
 
-        def find(file: CacheFile) -> list[str]:
+        def find(file: CacheFile) -> Doubts:
             since_s = call.note.monotonic_s - call.age_s if call.note.process == self._process else -math.inf
-            changed = [*filter(call.query.keys.overlaps, self._generations.since_time(since_s, call.origin_id))]
-            return doubtful_names(IndexTable(file, call.origin_id), call.query, call.page, changed)
+            changes, table = self._generations.since_time(since_s, call.origin_id), IndexTable(file, call.origin_id)
+            return doubts_about(table, call.query, call.page, changes, is_complete=self._generations.reaches(since_s))
 
-        return await self._store.on_thread(partial(self._store.with_file, find, list[str]()))
+        return await self._store.on_thread(partial(self._store.with_file, find, Doubts()))
 
     async def publish(self, call: Publish) -> Published:
         """Store an observation. Where it may be outdated, only remove what contradicts it.
@@ -267,6 +268,5 @@ class IndexReplica:
         A folder that has been listed meanwhile counts only if the observation shows all of it to be empty.
         """
         folders, facts = self._generations.since(note, call.origin_id, "folder"), call.observation.facts
-        overlaps = ((each, first_overlap(each, facts)) for each in folders)
-        denied = (each for each, fact in overlaps if fact and each.start in fact and each.stop <= fact.stop)
+        denied = (each for each in folders if is_covered(each, facts))
         return union((*self._generations.since(note, call.origin_id, "fact"), *denied))

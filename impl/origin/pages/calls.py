@@ -312,7 +312,7 @@ class AbandonWrite(_Call, frozen=True):
 
 
 class FindDoubts(_Call, frozen=True):
-    """A call for the names of an origin's page that may be outdated (index/rechecks.py). The response lists them.
+    """A call for the names of an origin's page that may be outdated (index/rechecks.py). The response is `Doubts`.
 
     The page's listing began at most `age_s` before this replica took `note`.
     """
@@ -322,6 +322,18 @@ class FindDoubts(_Call, frozen=True):
     age_s: float
     query: PageQuery
     page: Page
+
+
+class Doubts(msgspec.Struct, frozen=True):
+    """The parts of an origin's page that may be outdated.
+
+    Attributes:
+        names: The first names that the origin should be asked for again, in order.
+        has_unnamed: Whether other keys are in doubt too, whose names are not known. Only a new listing settles those.
+    """
+
+    names: list[str] = []
+    has_unnamed: bool = False
 
 
 class Publish(_Call, frozen=True):

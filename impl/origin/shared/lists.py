@@ -1,5 +1,6 @@
 """Asks a shared origin for a page of a list, in the terms of the index."""
 
+import math
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Final
@@ -19,7 +20,9 @@ from impl.protocol.key_ranges import END
 WITH_RESTORE_STATUS: Final = {"x-amz-optional-object-attributes": "RestoreStatus"}
 
 
-async def list_page(client: OriginClient, query: PageQuery, *, max_age_s: float, may_jump: bool = False) -> OriginsPage:
+async def list_page(
+    client: OriginClient, query: PageQuery, *, max_age_s: float, lifetime_s: float = math.inf, may_jump: bool = False
+) -> OriginsPage:
     """Return a page of the origin's objects in the byte order of their keys, without the origin's prefix.
 
     The page may have fewer names than the query's limit although more follow, but then it has at least one. The other
@@ -34,7 +37,9 @@ async def list_page(client: OriginClient, query: PageQuery, *, max_age_s: float,
     after = start + query.after if query.after and query.after >= query.prefix else ""
     is_proven = True
     for _ in range(REQUESTS_PER_PAGE_MAX):
-        listed = await client.link.cursors.page(send, scope, after, query.limit, max_age_s, may_jump=may_jump)
+        listed = await client.link.cursors.page(
+            send, scope, after, query.limit, max_age_s, lifetime_s=lifetime_s, may_jump=may_jump
+        )
         is_proven &= listed.proves_absence
         names = visible_names(query, (name.removeprefix(start) for name in listed.names))
         if names or listed.next_after is None:

@@ -191,7 +191,8 @@ class Lookups:
         client = await self._origins.current_client(prefix.bucket, prefix.origin_id)
         exchange = await self._index.note(prefix.origin_id, [query.keys], purpose)
         ask = partial(list_page, client, max_age_s=ttl_s, may_jump=may_jump)
-        listed, seen = await self._index.observe_page(exchange, query, ask)
+        ask_anew = None if client.origin.lists_like_s3 else partial(ask, lifetime_s=0)
+        listed, seen = await self._index.observe_page(exchange, query, ask, ask_anew)
         age_s = 0.0 if client.origin.lists_like_s3 else listed.age_s  # The TTL of a snapshot began with its listing.
         await self.publish(prefix.bucket, exchange.backdated(age_s), seen)
         return replace(listed, age_s=age_s)

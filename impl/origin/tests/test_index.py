@@ -27,7 +27,18 @@ from impl.origin.index import repairs
 from impl.origin.index.index import Exchange, Index
 from impl.origin.index.replica import IndexReplica
 from impl.origin.index.trace import IndexTrace
-from impl.origin.pages.calls import Drop, FindDoubts, Found, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.origin.pages.calls import (
+    Doubts,
+    Drop,
+    FindDoubts,
+    Found,
+    Key,
+    Publish,
+    ReadEntry,
+    ReadPage,
+    Suspect,
+    TakeNote,
+)
 from impl.origin.shared.bucket import SharedBucket
 from impl.protocol.cache import (
     ABSENT,
@@ -328,7 +339,7 @@ def test_a_snapshot_is_doubted_exactly_where_keys_have_changed_since(
         began = await replica.note(TakeNote("origin", [], 1, ""))
         changes = {"a": old, "b": new, "c": new, "d/1": Description(None), "e/1": new, "f": None}
         await replica.publish(await replica.noted(Observation.of_keys(changes)))
-        assert await replica.doubts(FindDoubts("origin", began, 0, query, snapshot)) == expected
+        assert await replica.doubts(FindDoubts("origin", began, 0, query, snapshot)) == Doubts(expected)
 
     asyncio.run(run())
 
@@ -472,3 +483,35 @@ def test_a_key_that_a_list_may_hide_is_stale_only_after_the_ttl(age_s: float, st
     origin = Origin("id", Location("bucket", "", "http://store"), ttl_s=60, merges_slashes=True)
     bucket = SharedBucket("bucket", origin, Mock(), Mock(), Mock(lookup=lookup), Mock(), Mock())
     assert asyncio.run(bucket.lookup("a/" * 50 + "x", None)).status == status
+
+
+@pytest.mark.parametrize(
+    ("snapshot_keys", "is_grouped", "later_keys", "is_later_grouped", "expected"),
+    [
+        (["a"], False, ["a", "b"], False, True),
+        (["a", "b"], False, ["a"], False, True),
+        (["a", "b/1"], True, ["a"], False, True),
+        (["a"], False, ["b/1"], True, True),
+        (["b/1"], False, ["b/1"], True, False),
+    ],
+)
+def test_a_snapshot_needs_a_new_listing_if_a_later_list_may_contradict_it_and_has_left_no_entries(
+    replica: Replica,
+    snapshot_keys: list[str],
+    is_grouped: bool,
+    later_keys: list[str],
+    is_later_grouped: bool,
+    expected: bool,
+) -> None:
+    """Of a grouped list, only the folder is published."""
+    query, later_query = PageQuery("", "", 100, is_grouped), PageQuery("", "", 100, is_later_grouped)
+    snapshot = listed(dict.fromkeys(snapshot_keys, Description("e")), query)
+    later = listed(dict.fromkeys(later_keys, Description("e")), later_query)
+
+    async def run() -> None:
+        began = await replica.note(TakeNote("origin", [], 1, ""))
+        seen = later.presences() if is_later_grouped else later.observation(later_query)
+        await replica.publish(Publish("origin", None, seen, ""))
+        assert (await replica.doubts(FindDoubts("origin", began, 0, query, snapshot))).has_unnamed == expected
+
+    asyncio.run(run())
