@@ -2,29 +2,43 @@
 
 import asyncio
 from contextlib import closing, suppress
-from unittest.mock import patch
+from pathlib import Path
 
 import pytest
 
-from impl.origin.client import cursors
 from impl.origin.client.http import HttpTransport
 from impl.origin.client.transport import HttpRequest, TransportError
 from integration.origin.listed_store import Store
 from integration.origin.real_stores import attach, filled, names, running_store
+from integration.origin.snapshot_site import TTL_S, hold, page, play
 from integration.support.cluster import Nodes, running
 from integration.support.presets import ADMINISTERED
+from tracegen.amberio.targets.incidents.site import IncidentSite
 
 pytestmark = pytest.mark.gate
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A late page of a long list can be too old")
-def test_a_late_page_after_a_marker_is_no_older_than_its_reader_allows() -> None:
-    store = Store("lists_snapshots", "abcdeghijk")
-    store.max_age_s = 0
-    with patch.object(cursors, "PASSED_MAX", 3):
-        store.page("", 3)
-        store.put("f")
-        assert [*store.page("c", 3).names] == [*"def"]
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A late page of a long list can be older than the TTL")
+def test_a_late_page_after_a_token_is_no_older_than_the_ttl(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> str:
+        _, position = await page(site, (await page(site))[1])
+        hold(site, "g")
+        await asyncio.sleep(2 * TTL_S)
+        return (await page(site, position))[0]
+
+    assert play(tmp_path, "shared", script) == "ghi"
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A late page can miss a write that the index has lost")
+def test_a_late_page_shows_a_write_that_the_index_has_lost(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> str:
+        await site.operator.reconfigure({"cache": {"size_bytes": 2**16}, "advanced": {"cache_generations_max": 10}})
+        _, position = await page(site, (await page(site))[1])
+        for key in ("g", *(f"z{number:03}" for number in range(300))):
+            await site.client.must(200, "PUT", f"/photos/{key}", b"x")
+        return (await page(site, position))[0]
+
+    assert play(tmp_path, "shared", script, ttl_s=3600) == "ghi"
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="Some lists read far more names than they return")

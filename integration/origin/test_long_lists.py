@@ -1,7 +1,6 @@
 """Long lists at a store that lists from snapshots: which listings they continue, and how long they may take."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -12,50 +11,11 @@ import pytest
 from impl.api.s3.listing import encode_token
 from impl.origin.client import cursors
 from impl.services.buckets import warming
-from tracegen.amberio.cluster.deployment.simulated import SimDeployment
-from tracegen.amberio.cluster.origin.s3 import location
+from integration.origin.snapshot_site import KEYS, TTL_S, hold, page, play
 from tracegen.amberio.cluster.scripting import expect, texts
-from tracegen.amberio.cluster.sim.simulation import simulation
-from tracegen.amberio.scenarios.scenario import KEY_PREFIX, OriginShape
-from tracegen.amberio.targets.incidents.origin import ONE
-from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
-from tracegen.core.cluster import ExistingObject
-from tracegen.core.run_paths import RunPaths
+from tracegen.amberio.targets.incidents.site import IncidentSite
 
 pytestmark = pytest.mark.gate
-
-PREFIX, KEYS, TTL_S = f"{KEY_PREFIX}photos/", "abcdefhijklmnopqrstuvwxy", 1
-REQUEST_LIFETIME_S = 900
-
-
-def hold(site: IncidentSite, keys: str) -> None:
-    site.origin.hold([ExistingObject(PREFIX + key, b"x", "text/plain") for key in keys])
-
-
-async def page(site: IncidentSite, position: str = "") -> tuple[str, str]:
-    """Return the keys of a page of three, and the query argument for the next page, or ""."""
-    response = await site.client.must(200, "GET", f"/photos?list-type=2&max-keys=3{position}")
-    tokens = texts(response, "NextContinuationToken")
-    return "".join(texts(response, "Key")), f"&continuation-token={quote(tokens[0])}" if tokens else ""
-
-
-def play(home: Path, mode: str, script: Callable[[IncidentSite], Awaitable[None]], ttl_s: float = TTL_S) -> None:
-    """Run a script on one simulated node, at whose origin a listing is long after its first response."""
-
-    async def attach_and_play(site: IncidentSite) -> None:
-        hold(site, KEYS)
-        site.origin.route("n1").flaw = "lists_snapshots"
-        await site.cluster.start()
-        await asyncio.sleep(A_WHILE_S)
-        await site.operator.attach("photos", **location(PREFIX), mode=mode, ttl_s=ttl_s)
-        await site.operator.await_transfer("photos")
-        await asyncio.sleep(2 * TTL_S)
-        await script(site)
-
-    (paths := RunPaths(home)).make()
-    with simulation(1, 3600) as sim, patch.object(cursors, "PASSED_MAX", 3):
-        origin = OriginShape("s3", "write_through", scope="bucket", request_lifetime_s=REQUEST_LIFETIME_S)
-        assert not sim.errors_of(attach_and_play(IncidentSite(SimDeployment(sim, paths, ONE, origin), "lists", 1)))
 
 
 @pytest.mark.parametrize(("mode", "requests"), [("shared", 8), ("write_through", 15)])
@@ -165,3 +125,14 @@ def test_a_page_may_take_minutes_if_the_origin_keeps_responding(mode: str, tmp_p
         expect("the status and the page", (response.status, texts(response, "Key")), (200, [*"xy"]))
 
     play(tmp_path, mode, script)
+
+
+def test_a_later_page_shows_the_keys_of_a_folder_that_another_list_has_shown(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        _, position = await page(site, (await page(site))[1])
+        hold(site, ["g/1"])
+        response = await site.client.must(200, "GET", "/photos?prefix=g&delimiter=%2F")
+        expect("the folder", "g/" in texts(response, "Prefix"), True)
+        expect("the page", (await page(site, position))[0], "g/1hi")
+
+    play(tmp_path, "shared", script, ttl_s=3600)
