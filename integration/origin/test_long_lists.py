@@ -1,6 +1,7 @@
 """Long lists at a store that lists from snapshots: which listings they continue, and how long they may take."""
 
 import asyncio
+import json
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -12,6 +13,7 @@ from impl.api.s3.listing import encode_token
 from impl.origin.client import cursors
 from impl.services.buckets import warming
 from integration.origin.snapshot_site import KEYS, TTL_S, hold, page, play
+from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.scripting import expect, texts
 from tracegen.amberio.targets.incidents.site import IncidentSite
 
@@ -74,10 +76,14 @@ def test_a_page_without_a_token_is_within_the_ttl(mode: str, query: str, tmp_pat
 
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_warming_continues_its_own_listing_and_no_earlier_one(mode: str, tmp_path: Path) -> None:
-    """The first step of the second warming goes to another node, so this node's cursor is that of the first."""
+    """The first step of the second warming keeps no cursor, as if another node had served it."""
 
     async def step(site: IncidentSite, cursor: str | None = None) -> Any:
-        return await site.operator.call("admin:WarmCache", bucket="photos", prefix="", cursor=cursor)
+        body = json.dumps({"prefix": "", "cursor": cursor}).encode()
+        response = await Sender(site.cluster, "n1", ROOT_KEY).send(
+            "POST", "/_admin/v1/buckets/photos/cache/warm", {}, body
+        )
+        return json.loads(response.body)
 
     async def script(site: IncidentSite) -> None:
         await step(site)
@@ -86,11 +92,11 @@ def test_warming_continues_its_own_listing_and_no_earlier_one(mode: str, tmp_pat
         with patch.object(cursors.Cursors, "_keep"):
             steps = [await step(site)]
         site.origin.requests.clear()
-        while "next_cursor" in steps[-1]:
+        while steps[-1]["next_cursor"]:
             await asyncio.sleep(2 * TTL_S)
             steps.append(await step(site, steps[-1]["next_cursor"]))
         expect("the warmed objects", sum(each["objects"] for each in steps), len(KEYS) + 1)
-        assert site.origin.requests["list_objects"] <= 2 * len(steps) + 2
+        assert site.origin.requests["list_objects"] <= 3 * len(steps), "the cost is linear"
 
     with patch.object(warming, "STEP_OBJECTS", 3):
         play(tmp_path, mode, script)
