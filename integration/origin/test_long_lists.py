@@ -142,3 +142,17 @@ def test_a_later_page_shows_the_keys_of_a_folder_that_another_list_has_shown(tmp
         expect("the page", (await page(site, position))[0], "g/1hi")
 
     play(tmp_path, "shared", script, ttl_s=3600)
+
+
+def test_the_trace_counts_the_age_of_a_page_from_the_start_of_its_listing(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        await site.client.must(200, "GET", "/photos?versions&max-keys=3")
+        await asyncio.sleep(90)
+        await site.client.must(200, "GET", "/photos?versions&max-keys=3&key-marker=f")
+
+    play(tmp_path, "write_back", script, ttl_s=3600)
+    events = [
+        json.loads(line) for file in tmp_path.glob("traces/**/*.ndjson") for line in file.read_text().splitlines()
+    ]
+    last = [each for each in events if each["event"] == "Answer"][-1]
+    assert (last["age_ms"] // 1000, last["lifetime_ms"] // 1000) == (90, 960)
