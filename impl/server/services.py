@@ -24,7 +24,7 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
 from impl.origin.cache import Cache
-from impl.origin.configured import default_origin_ids
+from impl.origin.configured import default_origin, default_origin_ids
 from impl.origin.interface import TieredNode
 from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.service import Buckets
@@ -85,6 +85,7 @@ class Services:
             writers=writers,
             quotas=quotas,
             guard=BucketGuard(node, guards.release_name),
+            default_origin=default_origin(settings),
             default_origin_id=default_origin_ids(settings),
         )
         self.lifecycle = Lifecycle(buckets)

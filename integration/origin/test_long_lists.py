@@ -13,8 +13,11 @@ from impl.api.s3.listing import encode_token
 from impl.origin.client import cursors
 from impl.services.buckets import warming
 from integration.origin.snapshot_site import KEYS, TTL_S, hold, page, play
+from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.scripting import expect, texts
+from tracegen.amberio.scenarios.scenario import OriginShape
+from tracegen.amberio.targets.incidents.origin import ONE
 from tracegen.amberio.targets.incidents.site import IncidentSite
 
 pytestmark = pytest.mark.gate
@@ -156,3 +159,22 @@ def test_the_trace_counts_the_age_of_a_page_from_the_start_of_its_listing(tmp_pa
     ]
     last = [each for each in events if each["event"] == "Answer"][-1]
     assert (last["age_ms"] // 1000, last["lifetime_ms"] // 1000) == (90, 960)
+
+
+def test_tokens_continue_a_long_listing_of_the_default_origin(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        await site.operator.reconfigure({"init_scan": {"enabled": True}})
+        await site.client.create("photos")
+        hold(site, KEYS)
+        site.origin.route("n1").flaw = "lists_snapshots"
+        site.origin.requests.clear()
+        keys, position = await page(site)
+        while position:
+            await asyncio.sleep(61)
+            more, position = await page(site, position)
+            keys += more
+        expect("the keys", keys, KEYS)
+        return site.origin.requests["list_objects"]
+
+    with patch.object(cursors, "PASSED_MAX", 3):
+        assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_through", request_lifetime_s=1800)) == 15

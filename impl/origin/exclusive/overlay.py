@@ -253,9 +253,12 @@ class Overlay:
             responses.append((tier, asked._replace(at_s=asked.at_s - snapshot_s), lifetime_s))
         own = await self._registers(prefix, rows, after, with_older, bool(query and query.is_grouped))
         read_s = self._clock.monotonic_s()
-        for _, asked, lifetime_s in responses:
+        for tier, asked, lifetime_s in responses:
             if read_s - asked.at_s >= lifetime_s / 2:
-                raise OriginUnavailable(f"listing {prefix!r} at its origin takes over {lifetime_s / 2:g} s; try again")
+                advice = "" if tier.origin.lists_like_s3 else ", or raise archive.request_lifetime_s"
+                raise OriginUnavailable(
+                    f"the origin's list of {prefix!r} has taken more than {lifetime_s / 2:g} s; try again{advice}"
+                )
         for path, head in own.items:
             if path in entries and decides(await self._resolver.route(path), head):
                 del entries[path]

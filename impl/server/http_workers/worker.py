@@ -48,7 +48,7 @@ from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
 from impl.origin.client.link import Traffic
-from impl.origin.configured import default_origin_ids
+from impl.origin.configured import default_origin, default_origin_ids
 from impl.server import logging as logs
 from impl.server.http_workers import messages, remote
 from impl.server.http_workers.bodies import Bodies
@@ -159,6 +159,7 @@ class HttpWorker:
             writers=Writers(node, s3.rules),
             quotas=Quotas(node, clock),
             guard=BucketGuard(node, _in_node),
+            default_origin=default_origin(settings),
             default_origin_id=default_origin_ids(settings),
         )
         return S3Api(

@@ -21,6 +21,7 @@ from impl.base.s3_errors import (
     OperationAborted,
 )
 from impl.node.interface import ObjectNode, Written
+from impl.origin import definition
 from impl.origin.interface import TieredNode
 from impl.protocol.operations import Condition
 from impl.services.buckets.guard import BucketGuard
@@ -57,6 +58,7 @@ class Buckets:
         writers: Writers,
         quotas: Quotas,
         guard: BucketGuard,
+        default_origin: definition.Origin | None,
         default_origin_id: Callable[[str], str],
     ) -> None:
         self.node = node
@@ -68,6 +70,7 @@ class Buckets:
         self.writers = writers
         self.quotas = quotas
         self.guard = guard
+        self.default_origin = default_origin
         self.default_origin_id = default_origin_id
         self.uploads = UploadRegisters(node)
         self.changes = PathQueues()

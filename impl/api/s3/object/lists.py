@@ -70,7 +70,8 @@ async def objects_v2(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
     if call.arguments["list-type"] != "2":
         raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
     token, start_after = call.arguments.get("continuation-token"), call.arguments.get("start-after")
-    began_ms = call.request.received_ms if (origin := call.found.origin) and not origin.lists_like_s3 else 0
+    origin = call.found.origin or call.backend.buckets.default_origin
+    began_ms = call.request.received_ms if origin and origin.lookups != "none" and not origin.lists_like_s3 else 0
     marker, began_ms = (start_after, began_ms) if token is None else listing.decode_token(token)
     note_list_began(began_ms)
     owner = owner_of(call.found.owner) if call.arguments.get("fetch-owner", "").lower() == "true" else None
