@@ -1,6 +1,7 @@
 """The right behaviour for the known defects of origins. Each test's `reason` is a heading in docs/known-issues.md."""
 
 import asyncio
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -132,3 +133,24 @@ def test_a_ready_pin_has_an_object_below_another_object_at_minio(nodes: Nodes, t
         wait_until(lambda: not bucket.admin("GET cache")["pins"][0]["is_fetching"])
         (pin,) = bucket.admin("GET cache")["pins"]
     assert pin["objects"] == 2 or not pin["is_ready"]
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Evicting an object's metadata forgets its write ids")
+def test_the_retry_of_a_write_is_recognised_after_its_metadata_was_evicted(tmp_path: Path) -> None:
+    async def put(site: IncidentSite) -> int:
+        response = await site.client.must((200, 201), "PUT", "edge/k", b"body", x_amberio_write_id="first")
+        return int(json.loads(response.body)["generation"])
+
+    async def script(site: IncidentSite) -> tuple[int, int]:
+        await site.operator.reconfigure({"cache": {"size_bytes": 1}, "advanced": {"cache_metadata_bytes_min": 1}})
+        await site.operator.attach("edge", "s3://cloud/edge/", mode="write_through")
+        await site.operator.await_transfer("edge")
+        first = await put(site)
+        expect("the generation of a prompt retry", await put(site), first)
+        await asyncio.sleep(90)
+        expect("the evicted registers", site.deployment.metric("evicted_registers_total"), 1)
+        await site.operator.reconfigure({})  # The coordinator may still have the old head in memory.
+        return first, await put(site)
+
+    first, retried = simulated(script, tmp_path, ONE)
+    assert retried == first
