@@ -115,14 +115,23 @@ class IndexReplica:
         await self._store.on_thread(partial(self._end_writes, call.origin_id, call.keys))
 
     async def doubts(self, call: FindDoubts) -> Doubts:
-        """Return the parts of a page that the origin should be asked for again."""
+        """Compare a page from an origin's snapshot with this replica's entries, and return what may be outdated in it.
 
-        def find(file: CacheFile) -> Doubts:
+        If the cache's file fails, no entry can confirm the page, so any change in its range makes it doubtful.
+        """
+
+        def find() -> Doubts:
             since_s = call.note.monotonic_s - call.age_s if call.note.process == self._process else -math.inf
-            changes, table = self._generations.since_time(since_s, call.origin_id), IndexTable(file, call.origin_id)
-            return doubts_about(table, call.query, call.page, changes, is_complete=self._generations.reaches(since_s))
+            changes = self._generations.since_time(since_s, call.origin_id)
 
-        return await self._store.on_thread(partial(self._store.with_file, find, Doubts()))
+            def compare(file: CacheFile) -> Doubts:
+                table, is_complete = IndexTable(file, call.origin_id), self._generations.reaches(since_s)
+                return doubts_about(table, call.query, call.page, changes, is_complete=is_complete)
+
+            has_changed = any(call.query.keys.overlaps(keys) for _, keys in changes)
+            return self._store.with_file(compare, Doubts(has_unnamed=has_changed))
+
+        return await self._store.on_thread(find)
 
     async def publish(self, call: Publish) -> Published:
         """Store an observation. Where it may be outdated, only remove what contradicts it.

@@ -515,3 +515,19 @@ def test_a_snapshot_needs_a_new_listing_if_a_later_list_may_contradict_it_and_ha
         assert (await replica.doubts(FindDoubts("origin", began, 0, query, snapshot))).has_unnamed == expected
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(("written", "expected"), [("b", True), ("a", False)])
+def test_a_replica_whose_file_fails_confirms_no_page_with_a_changed_key(
+    replica: Replica, written: str, expected: bool
+) -> None:
+    query = PageQuery("", "a", 100)
+
+    async def run() -> None:
+        began = await replica.note(TakeNote("origin", [], 1, ""))
+        await replica.publish(await replica.noted(Observation.of_keys({written: Description("new")})))
+        with patch.object(CacheStore, "with_file", lambda _store, _operation, if_lost: if_lost):
+            doubts = await replica.doubts(FindDoubts("origin", began, 0, query, listed({}, query)))
+        assert doubts.has_unnamed == expected
+
+    asyncio.run(run())
