@@ -105,17 +105,20 @@ def requested_max_age_s() -> int | None:
 
 
 def note_list_began(at_ms: int) -> int:
-    """Record and return the `Arrival.list_began_ms` of the current request. With 0, that request begins the list."""
+    """Record the time at which the current request's client began its list, and return the recorded time.
+
+    If `at_ms` is 0, the list begins with this request, so the time of the request's arrival is recorded.
+    """
     if (arrival := ARRIVAL.get()) is not None:
         at_ms = arrival.list_began_ms = at_ms or arrival.at_ms
     return at_ms
 
 
 def list_age_s(now_ms: int) -> float:
-    """Return the time since the current request's client began its list.
+    """Return the seconds since the current request's client began its list.
 
-    A read that does not say so begins a list itself. For any other work the result is infinity, because the cluster's
-    jobs begin each list with its first page, and so with a new listing.
+    If a GET or HEAD has not recorded that time with `note_list_began`, its own arrival counts as the beginning. For all
+    other work without a recorded time, such as a background job, the result is infinity.
     """
     if (arrival := ARRIVAL.get()) is None or not arrival.at_ms or not (arrival.list_began_ms or current_read()):
         return math.inf

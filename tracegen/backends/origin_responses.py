@@ -82,7 +82,7 @@ ENDLESS_DOCUMENTS: Final[tuple[Response, ...]] = (
 
 
 def _digests_of_other_bytes(headers: Mapping[str, str], stored: bytes) -> dict[str, str]:
-    """Return the headers with which an origin confirms a PutObject whose body it has corrupted.
+    """Return the response headers for a PutObject that a faulty origin accepts, but stores with other bytes.
 
     Under SSE-KMS, the ETag says nothing about the bytes, so only the checksum can show that. The result is empty if
     such a request has no checksum, because any response would then look like a true success.

@@ -272,7 +272,7 @@ def past(prefix: str) -> str:
 
 
 class Continuation(NamedTuple):
-    """The content of a continuation token.
+    """The position and the time that a continuation token of ListObjectsV2 encodes.
 
     Attributes:
         marker: The name after which the next page begins.

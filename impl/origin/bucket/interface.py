@@ -85,15 +85,17 @@ class OriginPage(msgspec.Struct, frozen=True):
 
 
 class ListOptions(NamedTuple):
-    """How an origin is listed. The first three attributes are the arguments of `Cursors.page` with the same names.
+    """The options of `OriginBucket.list`.
+
+    A page may continue an earlier listing of its prefix, which some stores serve from a snapshot (client/cursors.py).
 
     Attributes:
-        max_age_s: The age up to which an earlier listing may be continued.
-        lifetime_s: The age beyond which not even a long listing is continued.
+        max_age_s: The age at which such a listing is begun again. A listing of many names may get older than this.
+        lifetime_s: The age at which such a listing is begun again, however many names it has.
         may_jump: Whether a page far from all earlier ones may be requested without listing the keys before it. This
             must be false if a decision rests on the absence of a key.
         is_grouped: Whether to send the delimiter `/`. The origin must not be a directory then.
-        timeout_s: The time to wait for each of the origin's responses, including retries. A page may take many.
+        timeout_s: The time to wait for each of the origin's responses, including retries, or None for no limit.
     """
 
     max_age_s: float = 0
@@ -471,7 +473,7 @@ class BucketBackend(Protocol):
     ) -> OriginPage:
         """Return a page of the objects whose keys sort after `after`. The page's token is its last key.
 
-        Unlike the other methods, this one may need any number of requests, so it passes each of them to `retried`.
+        A page may need any number of requests. This method must send each of them through `retried`.
         """
         ...
 

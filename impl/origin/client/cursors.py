@@ -164,7 +164,8 @@ class Cursors:
 
         Args:
             max_age_s: The age at which a listing that may be a snapshot is begun again. A listing that has read
-                PASSED_MAX names is allowed `list_age_s` in addition, because a long list would otherwise never end.
+                PASSED_MAX names may be older by the time since the client began its list (`list_age_s`), because a
+                long list would otherwise never end.
             lifetime_s: The age at which such a listing is begun again in any case.
             may_jump: Whether the caller can do without proof of absence. At an origin that `lists_like_s3`, a position
                 far from all cursors is then reached with `start-after`.

@@ -585,7 +585,9 @@ class CacheFile:
 
 
 def _checkpoint_long_log(connection: apsw.Connection, _database: str, log_pages: int) -> int:
-    """Copy SQLite's write-ahead log into the database once the log has LOG_BYTES. SQLite calls this after each commit.
+    """Copy SQLite's write-ahead log into the database if the log has grown to LOG_BYTES or more.
+
+    SQLite calls this function after each commit.
 
     A full disk postpones the copy, and any other failure raises apsw.Error. SQLite's automatic checkpoint is not used,
     because it would ignore a failed sync, which may have lost pages of the log.

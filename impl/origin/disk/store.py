@@ -334,7 +334,7 @@ class CacheStore:
 
 
 def _root_cause(error: BaseException) -> BaseException:
-    """Return the first exception in the chain that ends with `error`.
+    """Return the original exception that has led to `error`, or `error` itself if there is none.
 
     For example, a disk error fails a commit, and the rollback then fails too. Only the first error names the disk.
     """

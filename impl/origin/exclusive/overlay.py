@@ -1,8 +1,9 @@
 """Lists the registers together with the objects of their origins that have none. Spec: Answer of Lookup.tla.
 
 The origins are listed first, and then the registers with their tombstones. A path with a register is listed as that
-says. For any other, the origin's entry counts like the response to a lookup, and for as long. ListObjects may
-read the index in place of an origin (known.py), and then lists the registers first.
+says. For any other, the origin's entry counts like the response to a lookup. It may be used for half of the origin's
+`list_lifetime_s`, counted from the start of its listing. ListObjects may read the index in place of an origin
+(known.py), and then lists the registers first.
 
 A list with the delimiter `/` passes it on to the origin, and then handles each folder like one path. A folder exists if
 it has a live register. If it has no register at all, the origin's common prefix counts like an entry. If it has only
@@ -239,7 +240,7 @@ class Overlay:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
             asked, lifetime_s = self._trace.begin(), tier.list_lifetime_s(self._settings.shipping)
-            # A response may be used for half of the lifetime, and the next page must arrive within that time too.
+            # A page expires at half of the lifetime. Listings end at a third, which leaves time to read the page.
             options = ListOptions(ttl_s(tier) if query or current_read() else 0, lifetime_s / 3, may_jump=is_read)
             ask = partial(list_entries, tier, options=options)
             if query:
@@ -365,7 +366,17 @@ async def list_entries(
     *,
     options: ListOptions = DEFAULT_OPTIONS,
 ) -> OriginRange:
-    """Ask an origin for a page of its entries by path. This is a `ListOrigin` once `tier` is bound."""
+    """List up to `rows` objects at an origin, and return them by their paths in the cluster.
+
+    Args:
+        prefix: The prefix of the paths, which includes the bucket.
+        after: The path after which the page begins, or None for the first page.
+        is_grouped: Whether to send the delimiter `/`.
+
+    Raises:
+        OriginError: A request has failed, or has had no response within LIST_S.
+        InvalidArgument: The origin refuses the prefix.
+    """
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
     if after is not None and not after.startswith(prefix):

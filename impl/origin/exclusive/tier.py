@@ -97,9 +97,11 @@ class OriginTier:
         return self.fence.refusal or self.fence.read_failure or self.monitor.link.traffic.trouble
 
     def list_lifetime_s(self, settings: ShippingSettings) -> float:
-        """Return the time for which a register must outlast its last change at this origin (`Lifetime` in Lookup.tla).
+        """Return the seconds for which a node must keep an object's register after it has shipped the object here.
 
-        Unless the origin lists like S3, a page may be as old as its whole listing, so the time of lookups is too short.
+        A list that began before the shipment may lack the object, and then relies on the register to show it
+        (`Lifetime` in Lookup.tla). The result is larger unless the origin lists like S3, because a store such as MinIO
+        serves all pages of a long list from one snapshot.
         """
         return settings.lookup_lifetime_s + (0 if self.origin.lists_like_s3 else settings.request_lifetime_s)
 

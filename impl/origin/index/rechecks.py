@@ -43,7 +43,8 @@ def _ranges_at_odds(
 ) -> Iterator[KeyRange]:
     """Yield the ranges of several keys in which a response since the listing began may have contradicted the page.
 
-    These are the ranges that both cover key by key, and the folders that one shows and the other may show to be empty.
+    There are three kinds: keys that both the page and such a response have listed, a folder of the page that a response
+    has listed completely, and a folder of a response in which the page has no keys.
     """
     listed = union(keys for kind, keys in changes if kind == "fact" and not keys.is_one_key)
     yield from union(piece for piece, is_unchanged in cut(facts, listed) if not is_unchanged)

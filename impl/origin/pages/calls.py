@@ -328,8 +328,9 @@ class Doubts(msgspec.Struct, frozen=True):
     """The parts of an origin's page that may be outdated.
 
     Attributes:
-        names: The first names that the origin should be asked for again, in order.
-        has_unnamed: Whether other keys are in doubt too, whose names are not known. Only a new listing settles those.
+        names: The first keys and folders that must be listed again, in order.
+        has_unnamed: Whether the page may also be wrong about keys that the replica cannot name. The whole page must
+            then come from a new listing.
     """
 
     names: list[str] = []
