@@ -231,20 +231,43 @@ class EtcdSettings(_RegistryLogin, frozen=True):
         return replace(super().validated(source), endpoints=endpoints or default)
 
 
+class GossipSettings(Section, frozen=True):
+    """The optional settings of the backend `gossip`."""
+
+    transport: Literal["internal_http"] = "internal_http"
+    """How nodes exchange their state. The only choice is the HTTP port that also carries their other traffic."""
+    seeds: tuple[Address, ...] = ()
+    """Addresses through which a node finds the others. Each must belong to a node of `initial_cluster.nodes`.
+
+    A node contacts all nodes of that list, whether or not they are seeds.
+    """
+
+    def check_seeds(self, source: Source, nodes: Sequence[NodeSettings]) -> None:
+        """Record an error in `source`, the section's position, for each seed that no node would contact."""
+        known = {address for node in nodes for address in (node.bind_addr, node.advertise_addr, node.peer_addr)}
+        for seed in self.seeds:
+            if seed not in known:
+                source.error("seeds", seed, "no node of initial_cluster.nodes has this address; use one of theirs")
+
+
 class RegistrySettings(Section, frozen=True):
     """The registry, which records the cluster's initial nodes and replication settings at the first start."""
 
-    backend: Literal["embedded", "redis", "etcd"] = "embedded"
-    """The kind of registry. With `embedded`, each node keeps the record on its own disks, and no server is needed."""
+    backend: Literal["embedded", "gossip", "redis", "etcd"] = "embedded"
+    """The kind of registry. With `embedded`, each node keeps the record on its own disks, and no server is needed.
+
+    `gossip` is the same, and also allows the section `gossip`. With every backend, nodes learn by gossip which are up.
+    """
     namespace: str = "amberio"
     """A name that distinguishes this cluster from others in the same registry. It cannot be changed later."""
     timeout_s: Seconds = 5.0
     """The timeout of a request to the registry."""
+    gossip: GossipSettings = GossipSettings()
     redis: RedisSettings = RedisSettings()
     etcd: EtcdSettings = EtcdSettings()
 
     def validated(self, source: Source) -> Self:
-        for name in ("redis", "etcd"):
+        for name in ("gossip", "redis", "etcd"):
             if self.backend != name and source.has(name):
                 source.error(name, "set", f"backend is {self.backend}; remove this section, or set backend to {name}")
         return self

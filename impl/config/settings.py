@@ -239,6 +239,7 @@ class Settings(Section, frozen=True):
             source.error("tls", "set", "no node of initial_cluster.nodes has a tls_bind_addr; add one, as 0.0.0.0:8443")
         if self.peer_tls and (without := ", ".join(node.node_id for node in self.nodes if not node.peer_bind_addr)):
             source.error("peer_tls", "set", f"{without} must have a peer_bind_addr, as TLS needs a port of its own")
+        self.registry.gossip.check_seeds(source.at("registry.gossip"), self.nodes)
         ids = [node.node_id for node in self.nodes]
         for name in sorted(self.routes.keys() - ids):
             source.error(f"routes.{name}", "an unknown key", suggest(name, ids))
