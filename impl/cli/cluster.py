@@ -93,9 +93,6 @@ def finalize(
 
     It is refused while a node is down or runs an earlier release. It is safe to repeat.
     """
-    found = cluster_status(session)
-    if all(each.release is None for each in found.nodes):  # that release does not know the request
-        raise CommandError(f"cannot finalize: {found.seen_from} runs release 0.1; upgrade all nodes first")
     with progress("finalizing"):
         result = session.admin("POST", "/cluster/finalize", dry_run=dry_run)
     before, version = result["before"], result["version"]

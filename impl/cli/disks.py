@@ -39,7 +39,7 @@ def list_disks(session: Session) -> None:
             node,
             disk.disk,
             state("draining" if disk.is_draining and disk.status == "healthy" else disk.status),
-            None if disk.weight is None else f"{disk.weight:g}",
+            f"{disk.weight:g}",
             disk.slots,
             size(disk.size_bytes),
             size(disk.free_bytes),

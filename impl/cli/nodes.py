@@ -92,8 +92,7 @@ def rebalancing_line(work: Rebalancing) -> str:
 def _own(report: NodeReport | None) -> tuple[object, ...]:
     if report is None:
         return None, None, None
-    free = None if report.free_bytes is None else size(report.free_bytes)
-    return free, size(report.memory_bytes), timedelta(seconds=int(report.uptime_s))
+    return size(report.free_bytes), size(report.memory_bytes), timedelta(seconds=int(report.uptime_s))
 
 
 @command(app, "nodes list")

@@ -177,7 +177,7 @@ class Channel:
             return
         if self._name == "bulk" and link.has_received and now_s - link.received_s < SILENCE_S["bulk"] / BULK_PINGS:
             return
-        link.send(FrameKind.PING, 0, self._endpoint.pulse())
+        link.send(FrameKind.PING, 0, self._endpoint.liveness.pulse())
 
     def is_back(self) -> None:
         """End the wait before the next connection attempt, because the peer has just connected to this node."""
@@ -307,7 +307,7 @@ class Channel:
         if received[0] is FrameKind.WATERMARKS:
             self._endpoint.liveness.receive_watermarks(received[2])
         elif received[0] is FrameKind.PONG:
-            self._endpoint.liveness.receive(received[2], link.version)
+            self._endpoint.liveness.receive(received[2])
         waiting = self._pending.pop(received[1], None)
         if waiting is not None:  # else it is late: the request has already failed
             self._respond(waiting[1], received)

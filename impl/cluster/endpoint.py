@@ -134,10 +134,6 @@ class Endpoint:
         self.refusals = LinkRefusals(clock, self.counters)
         self.epoch = 0
 
-    def pulse(self) -> bytes:
-        """Return the payload for a PING or PONG frame, in the format of the current cluster version."""
-        return self.liveness.pulse(self.version.current)
-
     def carry(self, epochs: Epochs) -> None:
         """Make all links send and receive changes of membership.
 

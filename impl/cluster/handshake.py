@@ -1,6 +1,6 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
-    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/9, its Hello and a proof
+    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/10, its Hello and a proof
     responder -> 101, its own Hello and a proof over both
     dialler  -> an empty record, sealed with the session's key; only now does the responder trust it
 
@@ -11,7 +11,7 @@ attacks). The session's keys, one for each direction, are derived from the same 
 matters.
 
 The protocol is that of the cluster version (version.py), which each Hello states. Both ends also name the newest
-version of their release, in a header that release 0.1 ignores. No proof covers it: a wrong one only ends the link.
+version of their release, in a header. No proof covers it: a wrong one only ends the link.
 
 All nodes share one secret: any program that has it can pose as any node. Frames are authenticated, not encrypted; for
 that there is TLS between nodes (`peer_tls`).
@@ -29,7 +29,6 @@ from impl.cluster.wire import Seal
 from impl.protocol.upgrade import NEWEST, OLDEST, VERSIONS
 
 TARGET: Final = "/internal/v1/rpc"
-PROTOCOLS: Final = tuple(formats.link_protocol for formats in VERSIONS.values())
 NEWEST_VERSION: Final = b"x-amberio-newest-version"
 HELLO: Final = b"x-amberio-hello"
 PROOF: Final = b"x-amberio-proof"
@@ -44,6 +43,10 @@ DISK_GENERATION_MAX: Final = 2**32
 Above 2**43, incarnations would run out of numbers (impl/storage/records.py).
 """
 _SAME_RELEASE: Final = "run the same release on both (docs/operate/upgrades.md)"
+_NEEDS_A_STOP: Final = (
+    "these releases cannot serve together, so the upgrade needs a stop: stop all nodes, and start them all with the "
+    "newer release (docs/operate/upgrades.md)"
+)
 
 Reason = Literal[
     "version", "secret", "cluster", "name", "address", "settings", "disk_generation", "starting", "silence", "forged"
@@ -76,7 +79,7 @@ class NodeIdentity(msgspec.Struct, frozen=True):
     """The membership epoch of the backup from which the node was restored, if any. Only starting peers ask for it."""
 
 
-class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The handshake message of one end of a link, with its identity, the peer that it expects, and a 128-bit nonce."""
 
     cluster: str
@@ -88,7 +91,7 @@ class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaul
     nonce: str
     epoch: int = 0
     settings: dict[str, str] = {}
-    version: int = 1
+    version: int = OLDEST
 
 
 class Seals(msgspec.Struct, frozen=True):
@@ -169,9 +172,11 @@ def greet(
     Raises:
         LinkRefused: The dialler's protocol, secret, cluster, node ids or agreed settings do not match.
     """
-    if (requested := headers.get(b"upgrade", b"nothing").decode("latin-1")[:40]) not in PROTOCOLS:
-        spoken = " and ".join(PROTOCOLS)
-        raise LinkRefused("version", f"{own.node_id} speaks {spoken}, the caller {requested!r}; {_SAME_RELEASE}")
+    spoken = [formats.link_protocol for formats in VERSIONS.values()]
+    if (requested := headers.get(b"upgrade", b"nothing").decode("latin-1")[:40]) not in spoken:
+        raise LinkRefused(
+            "version", f"{own.node_id} speaks {' and '.join(spoken)}, the caller {requested!r}; {_NEEDS_A_STOP}"
+        )
     received = headers.get(HELLO, b"")
     proved = next(
         (each for each in secret.accepted if _is_right(headers, _proof(each.link_key, b"dialler", received))), None
@@ -279,7 +284,7 @@ def _headers(version: int, hello: bytes, proof: bytes) -> bytes:
 
 def _newest_version(headers: Mapping[bytes, bytes]) -> int:
     stated = headers.get(NEWEST_VERSION, b"")[:9]
-    return int(stated) if stated.isdigit() else 1
+    return int(stated) if stated.isdigit() else 0
 
 
 def _is_right(headers: Mapping[bytes, bytes], proof: bytes) -> bool:

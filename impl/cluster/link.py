@@ -4,7 +4,6 @@ Both ends use this module. `peers.py` sends requests over links, and `serving.py
 """
 
 import asyncio
-import hashlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -17,7 +16,6 @@ from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Seals
 from impl.cluster.wire import BadFrame, Forged, Frame, FrameDecoder, FrameKind, frame, records
-from impl.protocol.upgrade import Feature
 
 QUEUE_BYTES_MAX: Final = 32 * 1024 * 1024
 """The maximum number of bytes queued for a peer that is not reading. Above it, the connection is closed."""
@@ -127,19 +125,16 @@ class Link(BlockProtocol):
             self._flush()
 
     async def digest_of_pages(self, pages: bytes) -> str:
-        """Return the value that authenticates cached pages to the peer: their GMAC, or in an upgrade their SHA-256."""
-        if self._endpoint.version.has(Feature.PAGE_MACS):
-            seal = self._seals.sending
-            return await computed(len(pages), seal.pages_tag, seal.next_nonce(), pages)
-        return await computed(len(pages), _sha256, pages)
+        """Return the GMAC that authenticates cached pages to the peer."""
+        seal = self._seals.sending
+        return await computed(len(pages), seal.pages_tag, seal.next_nonce(), pages)
 
     async def authentic_pages(self, chunks: Sequence[bytes], digest: str) -> bytes | None:
-        """Return the joined chunks if they match the peer's `digest_of_pages`, of either kind, and otherwise None."""
+        """Return the joined chunks if they match the peer's `digest_of_pages`, and otherwise None."""
 
         def joined() -> bytes | None:
             pages = b"".join(chunks)
-            fits = self._seals.receiving.fits_pages(digest, pages) if ":" in digest else digest == _sha256(pages)
-            return pages if fits else None
+            return pages if self._seals.receiving.fits_pages(digest, pages) else None
 
         return await computed(sum(map(len, chunks)), joined)
 
@@ -247,7 +242,3 @@ class Link(BlockProtocol):
 
     def resume_writing(self) -> None:
         self._writable.set()
-
-
-def _sha256(pages: bytes) -> str:
-    return hashlib.sha256(pages).hexdigest()

@@ -143,7 +143,7 @@ class PeerListener:
         """
         kind, request_id, payload, _ = received
         if kind is FrameKind.PING:  # ignore its view of the cluster: it does not serve
-            link.send(FrameKind.PONG, request_id, self._endpoint.pulse())
+            link.send(FrameKind.PONG, request_id, self._endpoint.liveness.pulse())
         elif kind is FrameKind.ASK_DISK_GENERATION:
             node = wire.decode(payload, type=str)
             disk_generation = wire.DiskGeneration(

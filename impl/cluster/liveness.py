@@ -15,7 +15,6 @@ from impl.cluster import wire
 from impl.cluster.clocks import Clocks
 from impl.cluster.watermarks import Watermarks
 from impl.protocol.liveness import Health, IndirectProbe, LivenessView
-from impl.protocol.upgrade import OLDEST, VERSIONS, Feature
 
 Status = Literal["healthy", "draining", "suspect", "down"]
 
@@ -40,7 +39,7 @@ class Liveness:
         own_facts: Callable[[], wire.NodeFacts] = wire.NodeFacts,
     ) -> None:
         self.facts: dict[str, wire.NodeFacts] = {}
-        """The facts that each peer last reported about itself, by node id. Empty before cluster version 2."""
+        """The facts that each peer last reported about itself, by node id."""
         self._own_facts = own_facts
         self._subscribers: list[Callable[[], None]] = []
         self._has_failed_disk = has_failed_disk
@@ -112,11 +111,11 @@ class Liveness:
         for on_news in self._subscribers:
             on_news()
 
-    def pulse(self, version: int = OLDEST) -> bytes:
-        """Return the payload for a PING or PONG frame, in the format of the given cluster version."""
+    def pulse(self) -> bytes:
+        """Return the payload for a PING or PONG frame."""
         watermarks = self._watermarks.all() if self._watermarks is not None else {}
-        fields = self._hello, self._view.rumours(), watermarks, self._clock.now_ms()
-        return wire.encode(wire.NamedPulse(*fields, self._own_facts()) if _is_named(version) else wire.Pulse(*fields))
+        rumours = self._view.rumours()
+        return wire.encode(wire.Pulse(self._hello, rumours, watermarks, self._clock.now_ms(), self._own_facts()))
 
     def own_watermarks(self) -> bytes:
         """Return the payload for a WATERMARKS frame, with the current watermarks of this node's disks."""
@@ -131,17 +130,16 @@ class Liveness:
         """Return the highest known watermark of each disk of a peer, by disk name, such as "n1/0"."""
         return self._watermarks.of(node_id) if self._watermarks is not None else {}
 
-    def receive(self, payload: bytes, version: int = OLDEST) -> None:
+    def receive(self, payload: bytes) -> None:
         """Update health, clocks and watermarks from a peer's PING or PONG. Raises msgspec.DecodeError if malformed."""
-        pulse = wire.decode_named_pulse(payload) if _is_named(version) else wire.decode_pulse(payload)
+        pulse = wire.decode_pulse(payload)
         if self._watermarks is not None:
             self._watermarks.merge(pulse.hello.node, pulse.watermarks)
         self.clocks.received(pulse.hello.node, pulse.time_ms)
         now_s = self._clock.monotonic_s()
         if pulse.hello.node in self._others:
             self._incarnations[pulse.hello.node] = pulse.hello.incarnation
-            if isinstance(pulse, wire.NamedPulse):
-                self.facts[pulse.hello.node] = pulse.facts
+            self.facts[pulse.hello.node] = pulse.facts
         self._view.reached(pulse.hello.node, now_s)
         if self._view.merge(pulse.rumours, now_s):
             self._announce()
@@ -158,7 +156,3 @@ class Liveness:
         """Advance the failure detector's timers, and return the indirect probes to send for unresponsive peers."""
         self._view.announce_degraded(self._has_failed_disk())
         return self._view.tick(self._clock.monotonic_s())
-
-
-def _is_named(version: int) -> bool:
-    return Feature.NAMED_PULSES in VERSIONS[version].features

@@ -66,7 +66,7 @@ class Peers:
         self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
         self._liveness.subscribe(self._ping_all)
-        self._pulse = endpoint.pulse
+        self._pulse = endpoint.liveness.pulse
         endpoint.version.follow(lambda _: self._ping_all())
         self._control, self._bulk = _Channels("control", endpoint), _Channels("bulk", endpoint)
         self._addresses: Mapping[str, tuple[str, int]] = {}

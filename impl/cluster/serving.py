@@ -85,7 +85,7 @@ class PeerServer:
         self._node = node
         self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
-        self._pulse = endpoint.pulse
+        self._pulse = endpoint.liveness.pulse
         self._version = endpoint.version
         self._node_id = endpoint.identity.node_id
         self._peers = peers
@@ -137,7 +137,7 @@ class PeerServer:
         elif kind is FrameKind.ASK:
             self._ask(wire.decode_ask(payload), partial(self._respond, link, request_id))
         elif kind is FrameKind.PING:
-            self._liveness.receive(payload, link.version)
+            self._liveness.receive(payload)
             link.send(FrameKind.PONG, request_id, self._pulse())
         elif kind is FrameKind.ARCHIVED:
             self._registers.archived(wire.decode(payload, type=Archived))

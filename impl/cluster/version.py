@@ -8,9 +8,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from impl.base.errors import NotFinalized
 from impl.protocol import site_events as events
-from impl.protocol.upgrade import OLDEST, Feature, first_with
+from impl.protocol.upgrade import OLDEST
 
 
 class VersionStore(Protocol):
@@ -61,21 +60,6 @@ class ClusterVersion:
     def prepared(self) -> int:
         """The version whose format the disks have. No release that lacks it can open them."""
         return self._store.prepared_version
-
-    def has(self, feature: Feature) -> bool:
-        """Return whether the current version lets this node write and send a feature's formats.
-
-        A node must be able to read those formats regardless of the result.
-        """
-        return self.current >= first_with(feature)
-
-    def require(self, feature: Feature) -> None:
-        """Raise NotFinalized if the current cluster version is too low for a feature."""
-        if not self.has(feature):
-            raise NotFinalized(
-                f"cluster version {first_with(feature)} is needed for {feature.value}, and this cluster has version "
-                f"{self.current}; upgrade all nodes, then run `amberio cluster finalize`"
-            )
 
     def follow(self, follower: Callable[[int], None]) -> None:
         """Register a callback that is called with each new cluster version once this node has entered it."""

@@ -89,7 +89,7 @@ class FrameKind(IntEnum):
     RESPONSE = 2
     FAILED = 3  # Failure, in place of the RESPONSE to anything but ASK
     # liveness and membership
-    PING = 4  # Pulse, or NamedPulse from cluster version 2 on; PONG is the response
+    PING = 4  # Pulse; PONG is the response
     PONG = 5  # the same
     PROBE = 6  # the node to ping for the sender -> whether it responds
     EPOCH = 7  # Membership
@@ -192,18 +192,6 @@ class Sender(msgspec.Struct, frozen=True, array_like=True):
     incarnation: int
 
 
-class Pulse(msgspec.Struct, frozen=True, array_like=True):
-    """The payload of pings: the sender, its view of which nodes are alive, the watermarks of all disks, and its clock.
-
-    See liveness.py, watermarks.py and clocks.py.
-    """
-
-    hello: Sender
-    rumours: list[Rumour]
-    watermarks: dict[str, int] = {}
-    time_ms: int = 0
-
-
 class NodeFacts(msgspec.Struct, frozen=True):
     """The details that a node reports in its pings, so that operators can still see them when the node is down."""
 
@@ -211,10 +199,11 @@ class NodeFacts(msgspec.Struct, frozen=True):
     failed_disks: int = 0
 
 
-class NamedPulse(msgspec.Struct, frozen=True):
-    """The payload of pings from cluster version 2 on, which adds the sender's `facts` to the fields of `Pulse`.
+class Pulse(msgspec.Struct, frozen=True):
+    """The payload of pings: the sender, its view of which nodes are alive, the watermarks of all disks, and its clock.
 
-    The fields are encoded with their names, so a later release may add more.
+    See liveness.py, watermarks.py and clocks.py. The fields are encoded with their names, so a later release may add
+    more.
     """
 
     hello: Sender
@@ -228,13 +217,13 @@ class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
     """A peer's response with the disk generation (0 if none) and the watermarks that it knows for the asking node."""
 
     disk_generation: int
-    watermarks: dict[str, int] = {}
-    is_serving: bool = False
+    watermarks: dict[str, int]
+    is_serving: bool
     """Whether the responding node has finished starting, so that its settings are those of the cluster."""
-    version: int = 1
-    """The responding node's cluster version, or UNDECIDED. Release 0.1 neither sends nor reads this field."""
-    restored_epoch: int | None = None
-    """The membership epoch of the backup from which the responding node was restored, if any. Release 0.1 lacks it."""
+    version: int
+    """The responding node's cluster version, or UNDECIDED."""
+    restored_epoch: int | None
+    """The membership epoch of the backup from which the responding node was restored, if any."""
 
 
 class FenceDisk(msgspec.Struct, frozen=True, array_like=True):
@@ -282,7 +271,6 @@ encode: Final = msgspec.msgpack.Encoder().encode
 decode_ask: Final = msgspec.msgpack.Decoder(Prepare | Accept | Read).decode
 decode_response: Final = msgspec.msgpack.Decoder(State | Refusal | Failure).decode
 decode_pulse: Final = msgspec.msgpack.Decoder(Pulse).decode
-decode_named_pulse: Final = msgspec.msgpack.Decoder(NamedPulse).decode
 decode_watermarks: Final = msgspec.msgpack.Decoder(dict[str, int]).decode
 decode_membership: Final = msgspec.msgpack.Decoder(Membership).decode
 decode: Final = msgspec.msgpack.decode

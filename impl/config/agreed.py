@@ -14,13 +14,11 @@ from impl.config.settings import Settings
 
 VALUE_CHARS_MAX: Final = 120
 """The length above which an agreed value is truncated and given a digest, so that all fit in one HTTP header."""
-RETIRED: Final = {"log.address": "None"}
-"""The defaults of removed settings, by key. Nodes and records of the previous release still include them."""
 
 
 def agreed_values(settings: Settings) -> dict[str, str]:
     """Return the settings that must be equal on all nodes, as short strings by dotted key. None contains a secret."""
-    return RETIRED | {key: _shortened(ascii(value)) for key, value in _canonical_values(type(settings), settings, "")}
+    return {key: _shortened(ascii(value)) for key, value in _canonical_values(type(settings), settings, "")}
 
 
 def _canonical_values(kind: type[Section], section: Section | None, parent: str) -> Iterator[tuple[str, object]]:

@@ -159,7 +159,7 @@ class Replication(Section, frozen=True):
 _TOO_SHORT: Final = f"it is too short; use {SECRET_CHARS_MIN} characters or more, from `openssl rand -hex 32`"
 ClusterSecret = Annotated[str, Match(f".{{{SECRET_CHARS_MIN},}}", _TOO_SHORT)]
 FormerSecret = Annotated[str, Match(".{8,}", _TOO_SHORT)]
-"""The type of a cluster secret that is being replaced. It may be shorter, because release 0.1 allowed that."""
+"""The type of a cluster secret that is being replaced. It may be shorter: release 0.1 sealed data with such secrets."""
 
 
 class AuthSettings(Section, frozen=True):

@@ -16,7 +16,6 @@ from impl.config.storage import DEFAULT_KEY
 from impl.keys.master import SEALED, MasterKey, MasterKeys
 from impl.protocol.events import Outcome
 from impl.protocol.operations import Condition
-from impl.protocol.upgrade import Feature
 
 CANARY: Final = CONTROL_START + "canary"
 TRIES_MAX: Final = 8
@@ -31,9 +30,6 @@ class KeyWriteResult(Protocol):
 
 class KeyRegisters(Protocol):
     """The operations of a node through which `ClusterKeys` reads and updates the replicated list of keys in use."""
-
-    def has(self, feature: Feature) -> bool:
-        """Return whether the cluster's version allows a feature to be used."""
 
     async def head(self, path: str) -> Head | None:
         """Return the current head of a path with its inline body, or None if the path was never written."""
@@ -105,11 +101,9 @@ class ClusterKeys:
     async def seal_token(self, secret: bytes, context: str) -> str:
         """Encrypt a secret with the default key, and return a token for a client that hides the key's fingerprint.
 
-        Until an upgrade from release 0.1 is finalized, the result has the format of `seal`, which all nodes can open.
         The errors are those of `seal`.
         """
-        key = await self.sealing_key(DEFAULT_KEY)
-        return key.seal_token(secret, context) if self._node.has(Feature.OPAQUE_TOKENS) else key.seal(secret, context)
+        return (await self.sealing_key(DEFAULT_KEY)).seal_token(secret, context)
 
     def open(self, sealed: str, context: str) -> bytes:
         """Decrypt a result of `seal` or `seal_token`, and return the secret.

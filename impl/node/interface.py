@@ -23,7 +23,6 @@ from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.operations import Condition
 from impl.protocol.retention import QuorumTime
-from impl.protocol.upgrade import Feature
 
 Source = Callable[[PartRef], Awaitable[bytes]]
 """A function that fetches a part which no replica has from outside the cluster, and verifies its digest."""
@@ -242,9 +241,6 @@ class Node(ObjectWriter, Protocol):
         """Return a message if this node reaches a quorum for no slot at all, and otherwise None."""
 
     def membership(self) -> Membership: ...
-    def has(self, feature: Feature) -> bool:
-        """Return whether the cluster version allows the use of a feature."""
-
     def members(self) -> Sequence[MemberStatus]: ...
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
         """Return the slot of a path, and the replica set of that slot."""

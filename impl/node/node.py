@@ -27,12 +27,10 @@ from impl.node.versions.flusher import Flusher
 from impl.node.versions.loading import VersionLoader
 from impl.node.versions.reading import indexed_body
 from impl.protocol.change import Result, is_attempt_of, resolved
-from impl.protocol.etags import legacy_etag
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.operations import READ, Amend, Condition, Delete, Mark, Put, Write
 from impl.protocol.retention import Clearance, QuorumTime
-from impl.protocol.upgrade import Feature
 from impl.protocol.write_ids import Attempt
 
 LIST_LIMIT_MAX = 1001
@@ -67,10 +65,6 @@ class Node:
     def members(self) -> Sequence[MemberStatus]:
         """Return the address and the health of each node of the cluster, including this one."""
         return status.members(self._context)
-
-    def has(self, feature: Feature) -> bool:
-        """Return whether the cluster version allows the use of a feature."""
-        return self._context.version.has(feature)
 
     def membership(self) -> Membership:
         """Return the latest membership that this node knows, without asking other nodes."""
@@ -129,7 +123,7 @@ class Node:
             OutcomeUnknown: The write may have taken effect. A retry with the same write id finds out.
             Locked: An object lock forbids the write.
         """
-        stored = self._in_cluster_version(inline(body)) if isinstance(body, bytes) else await self.store(path, body)
+        stored = inline(body) if isinstance(body, bytes) else await self.store(path, body)
         return await self.write(path, stored, condition=condition, write_id=write_id, content_type=content_type)
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
@@ -144,7 +138,7 @@ class Node:
             NoQuorum: Too few replicas stored a part. The error is DiskFull if one of them lacked space.
         """
         await self.check_free_space(path)
-        return self._in_cluster_version(await self._store.store_body(path, body, inline_bytes_max))
+        return await self._store.store_body(path, body, inline_bytes_max)
 
     async def check_free_space(self, path: str) -> None:
         """Raise an AmberioError if the store cannot take a new body for this path now. Deletes need no such check."""
@@ -347,12 +341,6 @@ class Node:
             updated_at_ms=_time_written_ms(head, applied),
             applied_at_ms=applied.at_ms if applied else 0,
         )
-
-    def _in_cluster_version(self, stored: Stored) -> Stored:
-        """Return a body with the ETag that all nodes would give it, because a retry may go to an older release."""
-        if stored.body is None or self.has(Feature.MD5_ETAGS):
-            return stored
-        return Stored(stored.body, (), stored.size_bytes, legacy_etag(stored.body))
 
     def _is_id_taken(self, change: Write, result: Result) -> bool:
         """Return whether nothing was done because an earlier, different write used the same write id."""

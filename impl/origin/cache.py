@@ -28,7 +28,6 @@ from impl.origin.pages.written import ProvisionalItems, WrittenPages
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import Misses, body_of
-from impl.protocol.upgrade import Feature
 from impl.storage.layout import cache_file, delete_cache
 from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE
 from impl.tracing.tracer import open_shared_trace
@@ -66,11 +65,7 @@ class Cache(Job):
         self._lookups = Lookups(self.index, self._calls, origins, misses, context.clock)
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
-        """Return the handle through which one request reads and writes a bucket whose origin is in shared mode.
-
-        Raises NotFinalized while nodes of release 0.1 may be running, because their writes do not update the index.
-        """
-        self._context.version.require(Feature.CACHE_INDEX)
+        """Return the handle through which one request reads and writes a bucket whose origin is in shared mode."""
         return SharedBucket(bucket, origin, self.origins, self.index, self._lookups, self.pages, self.traffic(bucket))
 
     def traffic(self, bucket: str) -> Traffic:

@@ -1,7 +1,10 @@
 """Cluster versions: which formats the nodes of a cluster use, and when that changes. Pure; spec/upgrade/Upgrade.tla.
 
-A release supports its own version and the one before. It writes and sends only the formats of the cluster's version,
-so nodes of two releases serve together, and a node can go back. Finalizing raises the version in two phases:
+A start raises the disks of any earlier version to the oldest in VERSIONS, and nodes refuse peers that lack it. So the
+upgrade to a release with one version needs a stop of all nodes.
+
+A release may also support the version before its own. It then writes and sends only the formats of the cluster's
+version, so nodes of two releases serve together, and a node can go back. Finalizing raises the version in two phases:
 
 1. Every node *prepares*: its disks take the new format, which the earlier release refuses to open.
 2. Then no node can go back, and one *enters* the version. The others enter it when they hear from one that has.
@@ -10,29 +13,11 @@ The version only rises, so it needs no consensus. Any node that has prepared may
 """
 
 from collections.abc import Collection, Mapping
-from enum import StrEnum
-from functools import cache
 from typing import Final, NamedTuple
 
 
-class Feature(StrEnum):
-    """A capability that needs a newer cluster version, because an earlier release would misread or drop its data.
-
-    The value describes the feature in messages to operators.
-    """
-
-    NAMED_PULSES = "pings that carry a node's release and the health of its disks"
-    GLOBAL_VERSION_IDS = "version ids that replicas keep"
-    DISK_TABLE = "changes to the disks of a node, and shards that are spread over them"
-    OPAQUE_TOKENS = "tokens that do not show the fingerprint of their master key"
-    CACHE_INDEX = "the index of the cache, which serves shared buckets and the lists of exclusive origins"
-    PAGE_MACS = "cached pages that are authenticated with GMAC instead of SHA-256"
-    MD5_ETAGS = "MD5 as the ETag of small objects from the native API"
-    SHIPMENT_LISTS = "flushes that wait for the running shipments of other nodes"
-
-
 class Formats(NamedTuple):
-    """The network protocol, storage formats and features of one cluster version.
+    """The network protocol and the storage formats of one cluster version.
 
     `release` is the first software release that supports the version.
     """
@@ -41,29 +26,10 @@ class Formats(NamedTuple):
     link_protocol: str
     sqlite_format: int
     keyvalue_format: int
-    features: frozenset[Feature] = frozenset()
 
 
 VERSIONS: Final[Mapping[int, Formats]] = {
-    1: Formats("0.1.0", "amberio-rpc/8", 15, 3),
-    2: Formats(
-        "1.0.0",
-        "amberio-rpc/9",
-        16,
-        4,
-        frozenset(
-            {
-                Feature.NAMED_PULSES,
-                Feature.GLOBAL_VERSION_IDS,
-                Feature.DISK_TABLE,
-                Feature.OPAQUE_TOKENS,
-                Feature.CACHE_INDEX,
-                Feature.PAGE_MACS,
-                Feature.MD5_ETAGS,
-                Feature.SHIPMENT_LISTS,
-            }
-        ),
-    ),
+    3: Formats("1.1.0", "amberio-rpc/10", 17, 5),
 }
 """The formats of each cluster version that this release supports.
 
@@ -73,12 +39,6 @@ OLDEST: Final = min(VERSIONS)
 NEWEST: Final = max(VERSIONS)
 UNDECIDED: Final = 0
 """The cluster version that a node reports if it has never served."""
-
-
-@cache
-def first_with(feature: Feature) -> int:
-    """Return the lowest cluster version in which a feature may be used."""
-    return min(version for version, formats in VERSIONS.items() if feature in formats.features)
 
 
 def initial_version(wanted: int, others: Collection[str], reported: Mapping[str, int]) -> int:

@@ -92,7 +92,7 @@ class OutboxEntry(msgspec.Struct, frozen=True, array_like=True):
     global_id: str = ""
     """The attribute `GLOBAL_ID` of the changed version (objects/versions.py), or "" if it has none."""
     uploads: tuple[BegunUpload, ...] = ()
-    """The uploads that may still have parts at a target, oldest first. Release 0.1 ignores and drops this field."""
+    """The uploads that may still have parts at a target, oldest first."""
 
     @property
     def generation(self) -> int:

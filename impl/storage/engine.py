@@ -47,7 +47,7 @@ BACKFILLED: Final = "backfilled"
 See impl/origin/exclusive/backfill.py.
 """
 CLUSTER_VERSION: Final = "cluster_version"
-"""The key of the counter that holds the node's cluster version. The counter is unset in the first version."""
+"""The key of the counter that holds the node's cluster version. The counter is unset in version 1."""
 WATERMARK: Final = "watermark"
 ROUNDS: Final = "rounds"
 """The key of the counter that holds the last ballot round that the node has reserved."""

@@ -53,14 +53,16 @@ def _sqlite(file: Path, opening: EngineOptions) -> Engine:
     return Sqlite(file, vfs=disk.vfs, log_pages_max=disk.log_pages_max, may_migrate=opening.may_migrate)
 
 
+def _files(directory: Path, opening: EngineOptions) -> Engine:
+    return KeyValueEngine(FilesBackend(directory, opening.disk, opening.advanced), may_migrate=opening.may_migrate)
+
+
 ENGINES: Final[Mapping[str, EngineType]] = {
     "sqlite": EngineType(DATABASE, _sqlite, suffixes=("-wal", "-shm")),
     "memory": EngineType(
         "incarnation", lambda file, opening: MemoryEngine(file, opening.disk, opening.budget), is_durable=False
     ),
-    "files": EngineType(
-        "files", lambda directory, opening: KeyValueEngine(FilesBackend(directory, opening.disk, opening.advanced))
-    ),
+    "files": EngineType("files", _files),
 }
 
 

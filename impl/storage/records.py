@@ -6,7 +6,8 @@
 - The *incarnation* numbers the node's starts. It is one more than the highest that any disk has recorded or that has a
   trace. The events on a disk belong to the last start that the disk recorded. If the node crashes while recording a
   start, the events on the remaining disks therefore belong to a trace that is already complete.
-- The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, and startup writes it to all disks.
+- The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, or the oldest that this release supports
+  if that is higher. Startup writes it to all disks.
 - *Ballot rounds* are reserved in blocks, above the rounds recorded on any disk. One durable record suffices, because
   startup reads all disks, and `disk_labels.py` detects an empty disk, whose predecessor may have had the only record.
   For the same reason, a start with a missing disk begins a new disk generation (impl/node/startup/opening.py).
@@ -267,7 +268,7 @@ def next_incarnation(last: int, disk_generation: int) -> int:
 
 
 def _versioned(prepared: int, entered: int) -> Batch:
-    return Batch(version=prepared, numbers={CLUSTER_VERSION: entered} if entered > OLDEST else {})
+    return Batch(version=prepared, numbers={CLUSTER_VERSION: entered})
 
 
 async def _record_rounds(disk: DataDisk, last: int) -> AmberioError | None:

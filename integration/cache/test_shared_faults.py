@@ -166,12 +166,3 @@ def test_two_clusters_and_a_direct_client_lose_no_increment(nodes: Nodes, moto: 
         list(ended)
     held = Counter((first.origin.get("counter") or b"").split())
     assert [held[name] for name in acknowledged] == [1] * 56
-
-
-def test_a_shared_bucket_is_refused_while_nodes_of_release_0_1_may_run(moto: Moto, tmp_path: Path) -> None:
-    with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"initial_cluster_version": 1})) as node:
-        bucket = attached(node, moto)
-        refused = node.request(f"PUT /{bucket.name}/k", b"body")
-        assert b"amberio cluster finalize" in refused.body and bucket.origin.get("k") is None
-        node.json("cluster", "finalize")
-        bucket.clients[0].put("k")

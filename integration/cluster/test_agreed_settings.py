@@ -16,6 +16,7 @@ from impl.base.errors import PeerError
 from impl.cluster.peers import Peers
 from impl.cluster.wire import DiskGeneration
 from impl.node.startup.settings_record import Presenting, SettingsRecord
+from impl.protocol.upgrade import NEWEST
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.logged import Logged, contents, log_in_etcd
 
@@ -179,7 +180,7 @@ def test_new_values_count_only_while_peers_present_them_together(polls: str, agr
     async def ask_disk_generation(node: str, timeout_s: float) -> DiskGeneration:
         if links[node] == "-":
             raise PeerError("no link")
-        return DiskGeneration(1, is_serving=links[node] == "S")
+        return DiskGeneration(1, {}, links[node] == "S", NEWEST, None)
 
     presenting, peers = (
         Presenting(),

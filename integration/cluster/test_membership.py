@@ -118,8 +118,8 @@ def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_
 
 @pytest.fixture
 def earlier_version() -> dict[str, str]:
-    """Return the environment in which a node runs the previous release."""
-    return {"PYTHONPATH": str(unpacked()), "PYTHONSAFEPATH": "1"}
+    """Return the environment in which a node runs release 0.1."""
+    return {"PYTHONPATH": str(unpacked("5e121704")), "PYTHONSAFEPATH": "1"}
 
 
 @pytest.mark.deep

@@ -25,7 +25,6 @@ from integration.support.moto_server import Moto
 from integration.support.packages import need
 from integration.support.registries import PASSWORD, USER, etcd_server, lock_etcd, redis_server
 from integration.support.tls import of_an_authority
-from integration.upgrade.mixed import Mixed
 from tracegen.backends.spawning import free_ports
 from tracegen.core.certificates import authority, signed
 
@@ -481,12 +480,3 @@ def test_a_node_that_is_down_is_reported(nodes: Nodes) -> None:
     wait_until(lambda: while_running(nodes).has("peers", "error", "n3 at", "start n3", node="n2"))
     assert while_running(nodes).has("node", "unchecked", "--config", node="n3")
     nodes.start("n3")
-
-
-@pytest.mark.deep
-def test_a_node_of_the_previous_release_is_unchecked(tmp_path: Path) -> None:
-    with running(Mixed(tmp_path, 2, preset=presets.ADMINISTERED, previous={"n2"})) as nodes:
-        report = while_running(nodes)
-        assert report.has("node", "unchecked", "upgrade", node="n2") and report.has("peers", "ok", "n2")
-        assert report_of(nodes.amberio("doctor", "--json", at="n2")).has("node", "unchecked", "upgrade")
-        assert before_start(nodes).has("peers", "ok", "n2")

@@ -8,6 +8,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from itertools import combinations, count
 from pathlib import Path
@@ -28,6 +29,7 @@ from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED, DIRECTORY_ARCHIVE
 from integration.support.tiered import tiered
 from tracegen.amberio import MANIFEST_NAME
+from tracegen.amberio.cluster.upgrades import unpacked
 
 pytestmark = pytest.mark.gate
 
@@ -279,16 +281,17 @@ def test_any_two_of_six_disks_may_be_lost_after_a_kill(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-def test_data_stays_where_it_was_until_the_upgrade_is_finalized_and_is_then_spread(tmp_path: Path) -> None:
-    with running(cluster(tmp_path, 1, *SIX, more=RS_4_2 | {"initial_cluster_version": 1})) as nodes:
+def test_the_data_of_a_release_without_disk_tables_is_spread_after_the_upgrade(tmp_path: Path) -> None:
+    earlier = {"PYTHONPATH": str(unpacked("5e121704")), "PYTHONSAFEPATH": "1"}
+    with running(replace(cluster(tmp_path, 1, *SIX, more=RS_4_2), environment=earlier)) as nodes:
         objects, home = Objects(nodes), nodes.disk("n1")
         objects.write(20)
-        assert "amberio cluster finalize" in refusal(nodes, "add", "n1", home / "g")
+        nodes.stop("n1")
         assert not [
             file for pattern in ("*/disk-table", "*/mirrors", "*/slots/*/shards") for file in home.glob(pattern)
         ]
-        assert survived_disks(nodes)[1] == 0
-        nodes.json("cluster", "finalize")
+        nodes.environment = {}
+        nodes.start("n1")
         wait_until(lambda: survived_disks(nodes) == (0, 2), every_s=1)
         nodes.kill("n1")
         unplug(home / "d")

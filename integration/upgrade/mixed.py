@@ -1,29 +1,31 @@
-"""A cluster whose nodes run this release or the previous one."""
+"""A cluster whose nodes run different releases."""
 
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from integration.support.cluster import Nodes
-from tracegen.amberio.cluster.upgrades import running_from, unpacked
+from tracegen.amberio.cluster.upgrades import running_from
 
 
 @dataclass
 class Mixed(Nodes):
-    """A test cluster in which the nodes named in `previous` run the previous release, and the others this checkout."""
+    """A test cluster in which each node in `releases` runs the release in that directory, and the rest this one."""
 
-    previous: set[str] = field(default_factory=set)
+    releases: dict[str, Path] = field(default_factory=dict)
 
     def command(self, node: str) -> list[str]:
         command = super().command(node)
-        return list(running_from(unpacked(), command)) if node in self.previous else command
+        return list(running_from(self.releases[node], command)) if node in self.releases else command
 
-    def restart(self, node: str, *, is_previous: bool, is_emptied: bool = False) -> None:
-        """Restart a node on the previous or the current release, and wait until it reports a healthy cluster.
+    def restart(self, node: str, release: Path | None, *, is_emptied: bool = False) -> None:
+        """Restart a node with another release, or with this one for None, and wait until it reports a healthy cluster.
 
         If `is_emptied` is true, the node comes back with an empty disk.
         """
         assert self.stop(node) == 0
         if is_emptied:
-            self.disk(node).rename(self.root / f"lost-{node}-{is_previous}")
-        (self.previous.add if is_previous else self.previous.discard)(node)
+            self.disk(node).rename(self.root / f"lost-{node}")
+        self.releases.pop(node, None)
+        self.releases |= {node: release} if release else {}
         self.start(node)
         self.wait_for("healthy", at=node)

@@ -35,7 +35,7 @@ from tracegen.amberio.cluster.node_config import (
 )
 from tracegen.amberio.cluster.origin.s3 import ProxiedOrigin, container_server, process_server
 from tracegen.amberio.cluster.probes import HEALTH, coordinator_of, reports_ready
-from tracegen.amberio.cluster.upgrades import PREVIOUS, AmberioUpgrades, running_from, unpacked
+from tracegen.amberio.cluster.upgrades import AmberioUpgrades, running_from, unpacked, unpacked_next
 from tracegen.amberio.load.suite import workloads_of
 from tracegen.amberio.load.workload.exchange import refused
 from tracegen.amberio.mutants import catalogue
@@ -78,13 +78,13 @@ class Amberio(System):
 
     - `--set mutant=NAME` gives the server a deliberate bug.
     - `--set workers=2` gives each real node HTTP worker processes.
-    - `--set previous=REVISION` selects the release with which an upgrade scenario begins. A source directory or a wheel
-      may be given instead of a git revision.
+    - `--set previous=REVISION` selects the release with which an upgrade scenario begins, instead of this one. A source
+      directory or a wheel may be given instead of a git revision. The nodes are upgraded to a made-up next release.
     - `--set nodes=5` changes the number of nodes and replicas in scenarios that treat Amberio as a black box.
     """
 
     workloads = ("cas-register", "register")
-    options: Mapping[str, str] = {"nodes": "3", "mutant": "", "workers": "", "previous": PREVIOUS}
+    options: Mapping[str, str] = {"nodes": "3", "mutant": "", "workers": "", "previous": ""}
     faults: Sequence[str] = (
         "kill",
         "kill_all",
@@ -116,6 +116,7 @@ class Amberio(System):
         self._s3: ProxiedOrigin | None = None
         self._deployment: RealDeployment | None = None
         self._previous: Path | None = None
+        self._next: Path | None = None
         self._on_previous: set[str] = set()
         self._secret = secrets.token_hex(16)
         self.nodes = self._shape.node_ids
@@ -157,9 +158,13 @@ class Amberio(System):
             write_changes(self.mutants, self._paths.changes)
         if self._origin.kind == "directory":
             self._paths.origin.mkdir(exist_ok=True)
+        if self._shape.version:
+            self._next = unpacked_next()
         if Capability.RELEASES in needs_of(scenario).values():
-            notify("unpacking the previous release")
-            self._previous, self._on_previous = unpacked(self.options["previous"]), set(self.nodes)
+            self._on_previous = set(self.nodes)
+            if self.options["previous"]:
+                notify("unpacking the previous release")
+                self._previous = unpacked(self.options["previous"])
         if backend == "docker":
             self._use_containers(Capability.CLOCK in needs_of(scenario).values(), notify)
 
@@ -195,8 +200,6 @@ class Amberio(System):
                 "cache": {"size_bytes": self._shared_origin.cache_bytes, "trace_file": str(self._paths.cache_trace)}
             }
         config = node_config(own, every, self._shape, self._secret, routes=routes, origin=origin)
-        if node.name in self._on_previous:
-            del config["initial_cluster_version"]  # it is the newest of that release, which may not know the setting
         return merged(config, self._deployment.sections_of(node)) if self._deployment else config
 
     def upgrades(self, cluster: Cluster) -> AmberioUpgrades:
@@ -214,7 +217,9 @@ class Amberio(System):
 
     def command(self, node: Node) -> list[object]:
         program = with_changes(self.program, self._paths.changes) if self.mutants else self.program
-        if self._previous and node.name in self._on_previous:
+        if self._next and node.name not in self._on_previous:
+            program = running_from(self._next, program)
+        elif self._previous:
             program = running_from(self._previous, self.program)
         workers = ("--workers", self.options["workers"]) if self.options["workers"] else ()
         return [*program, "--config", node.home / "config.yaml", "--node", node.name, *workers]
@@ -257,12 +262,13 @@ class Amberio(System):
         self.image = built.rig if needs_faketime else built.node
         self.user = IMAGE_USER
         self.program = ("python3", *self.program[1:])
+        releases = self._previous, self._next
         self.container = ContainerOptions(
             machine_image=built.rig,
             replaces_entry_point=True,
             capabilities=(),
             faketime=IMAGE_FAKETIME,
-            read_only=(*((PROGRAM, self._paths.changes) if self.mutants else ()), *filter(None, [self._previous])),
+            read_only=(*((PROGRAM, self._paths.changes) if self.mutants else ()), *filter(None, releases)),
             writable=tuple(filter(Path.exists, (self._paths.origin, self._paths.cache_trace))),
         )
 

@@ -21,7 +21,7 @@ class DiskReport(msgspec.Struct, frozen=True):
     """The status of one disk of a node.
 
     The sizes are those of the disk's file system, or 0 if it does not respond. `reason` says why the disk has failed,
-    if it has. `weight` and `slots` are null in reports from release 0.1.
+    if it has.
     """
 
     disk: int
@@ -29,8 +29,8 @@ class DiskReport(msgspec.Struct, frozen=True):
     status: DiskStatus
     size_bytes: int
     free_bytes: int
-    weight: float | None = None
-    slots: int | None = None
+    weight: float
+    slots: int
     is_draining: bool = False
     reason: str = ""
 
@@ -93,8 +93,6 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     the node does not serve, because their disk has failed or because they are still catching up. `slots_behind` counts
     the latter. `verification` is null unless this is the node that verifies the cluster continuously. `free_bytes` is
     the free space of all disks, in which a file system that holds several disks counts once.
-
-    The default values describe release 0.1, whose reports lack those fields.
     """
 
     incarnation: int
@@ -104,9 +102,9 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     requests: int
     memory_bytes: int
     disks: list[DiskReport]
-    free_bytes: int | None = None
+    free_bytes: int
     traffic: Traffic
-    origin: ShippingLag | None = msgspec.field(name="archive")  # nodes of the previous release read this, too
+    origin: ShippingLag | None = msgspec.field(name="archive")
     healing: Healing
     rebalancing: Rebalancing | None = None
     slots_out: list[int] = []
@@ -114,8 +112,8 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     stripes_damaged: int = 0
     are_stripes_unchecked: bool = False
     problems: list[str]
-    release: str = "0.1.0"
-    supported_version: int = 1
+    release: str
+    supported_version: int
     http_workers: int | None = None
     verification: Verified | None = None
 
@@ -176,7 +174,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     time_ms: int
     health: Health
     problems: list[str]
-    version: int = 1
+    version: int
     is_finalizing: bool = False
     epoch: int = 0
     slots_moving: int = 0

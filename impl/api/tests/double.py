@@ -32,7 +32,6 @@ from impl.protocol.membership import Membership, founded
 from impl.protocol.operations import Amend, Condition, Delete, Mark, Put, Write
 from impl.protocol.placement import Site
 from impl.protocol.retention import Clearance, QuorumTime
-from impl.protocol.upgrade import Feature
 
 NOW_MS = 1_700_000_000_000
 PIECE_BYTES = 64 * 1024
@@ -111,9 +110,6 @@ class NodeDouble:
 
     def disks(self) -> Mapping[int, DiskStatus]:
         return {1: "healthy"}
-
-    def has(self, feature: Feature) -> bool:
-        return True
 
     def membership(self) -> Membership:
         return founded([Site("n1", "n1")], (("n1",),), 1)

@@ -17,10 +17,8 @@ from impl.cluster import listener, wire
 from impl.cluster import peers as peers_module
 from impl.cluster.peers import Peers
 from impl.cluster.tests.rig import Responder, is_up, peers_of, read
-from impl.cluster.version import Unrecorded
 from impl.cluster.wire import FrameKind, Seal, frame, record
 from impl.protocol.messages import State
-from impl.protocol.upgrade import VERSIONS
 from impl.storage.parts import sha256
 from impl.tests.waiting import run_in_idle_time, until
 
@@ -223,10 +221,7 @@ def test_a_part_that_was_altered_on_its_way_is_not_kept_and_ends_the_link() -> N
     play(scenario)
 
 
-@pytest.mark.parametrize("version", VERSIONS)
-def test_cached_pages_arrive_as_they_were_sent_or_not_at_all(version: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("impl.cluster.endpoint.Unrecorded", lambda: Unrecorded(version))
-
+def test_cached_pages_arrive_as_they_were_sent_or_not_at_all() -> None:
     async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
         responder.handlers.on_cache_call = AsyncMock(return_value=(sent := (b"response", bytes(200_000))))
         assert await peers.call_cache("n2", b"", 5.0, is_brief=False) == sent

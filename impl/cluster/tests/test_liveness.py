@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from impl.cluster.liveness import Liveness
-from impl.cluster.wire import Pulse, Sender, encode
+from impl.cluster.wire import NodeFacts, Pulse, Sender, encode
 from impl.protocol.liveness import SUSPECT_S, UNREACHED_S, VOUCH_S, Rumour
 
 NAMES = ("n1", "n2", "n3")
@@ -90,7 +90,7 @@ def test_a_node_that_is_reported_down_refutes_it_at_once() -> None:
 
 def test_pings_and_rumours_of_unknown_nodes_are_ignored() -> None:
     own = of("n1", ByHand())
-    own.receive(encode(Pulse(Sender("n9", 7), [Rumour("n9", (7, 1), 0), Rumour("n8", (1, 1), 0)])))
+    own.receive(encode(Pulse(Sender("n9", 7), [Rumour("n9", (7, 1), 0), Rumour("n8", (1, 1), 0)], {}, 0, NodeFacts())))
     assert not own.is_alive("n9") and own.status("n9").incarnation is None and b"n9" not in own.pulse()
     with pytest.raises(msgspec.DecodeError):
         own.receive(b"no pulse")

@@ -25,7 +25,6 @@ from impl.node.context import NodeContext
 from impl.node.disks.rebalancer import Rebalancer
 from impl.node.membership.rejoiner import Rejoiner
 from impl.protocol.disks import DiskRecord, with_disk, with_replacement
-from impl.protocol.upgrade import Feature
 from impl.storage.disks import DataDisk, listed_in
 from impl.storage.engine import Batch
 from impl.storage.layout import AUDIT, DISK_TABLE, LOCK, OF_THE_NODE
@@ -52,8 +51,7 @@ class DiskOperations(Job):
     has changed, and the data moves in the background.
 
     Besides the errors of disks, operations raise InvalidArgument for a bad path or weight, NeverWritten for an unknown
-    disk number, DiskConflict if the change is impossible or unsafe now, and NotFinalized if the cluster version has no
-    disk tables.
+    disk number, and DiskConflict if the change is impossible or unsafe now.
     """
 
     def __init__(self, context: NodeContext, rebalancer: Rebalancer, rejoiner: Rejoiner) -> None:
@@ -154,7 +152,6 @@ class DiskOperations(Job):
         return await asyncio.shield(task)
 
     async def _check_enabled(self) -> None:
-        self._context.version.require(Feature.DISK_TABLE)
         if not self._rebalancer.is_enabled:
             raise DiskConflict(f"{self._node_id} keeps its data in memory; change storage.memory_bytes_max instead")
         await asyncio.to_thread(self._directories.change)

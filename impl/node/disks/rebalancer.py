@@ -24,7 +24,6 @@ from impl.node.disks.bodies import FileMover
 from impl.node.disks.handover import RowMover
 from impl.node.maintenance.stripe_repairer import RepairPacer
 from impl.protocol.disks import DiskRecord, DiskTable, Handover, copies_for, handovers, wanted_copies, without_disk
-from impl.protocol.upgrade import Feature
 from impl.storage.disks import DataDisk, listed_in
 from impl.storage.layout import AUDIT, CORRUPT, DISK_TABLE, HOT, LOCK, MIRRORS, OF_THE_NODE, SLOTS
 from impl.storage.multidisk.directories import NEXT_TABLE, DataDirectory, Edit
@@ -95,13 +94,12 @@ class Rebalancer(Job):
         self._follow_soon = partial(loop.call_soon_threadsafe, self.follow_disks)
         self._directories.changed.subscribe(self._follow_soon)
         self._store.disks.disk_failed.subscribe(self._on_database_failed)
-        context.version.follow(lambda _: self._due.set())
         context.epochs.follow(lambda _: self._due.set())
 
     @property
     def is_enabled(self) -> bool:
-        """True if this node may write a disk table: its storage is durable, and the cluster version allows it."""
-        return self._context.databases.kind.is_durable and self._context.version.has(Feature.DISK_TABLE)
+        """True if this node may write a disk table, which needs durable storage."""
+        return self._context.databases.kind.is_durable
 
     async def prepare(self) -> None:
         """Write the disk table, and mirror small databases such as those of a new node, before the node serves.

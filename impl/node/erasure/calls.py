@@ -78,7 +78,7 @@ class FindShards(_ShardCall, frozen=True):
 class LocateShards(_ShardCall, frozen=True):
     """A request to report on which of its disks a node has the shards of a stripe.
 
-    The response maps shard indexes to disk numbers. The request needs cluster version 2.
+    The response maps shard indexes to disk numbers.
     """
 
     slot: int

@@ -88,7 +88,7 @@ class CheckPart(_MoveCall, frozen=True):
 class CountCopies(_MoveCall, frozen=True):
     """A request to count on how many of its disks a node has a slot's database and the given parts.
 
-    The response is a `DiskCopies` with the lowest of these counts. The request needs cluster version 2.
+    The response is a `DiskCopies` with the lowest of these counts.
     """
 
     slot: int

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
-from impl.base.errors import InvalidArgument, MembershipConflict, NotReady, Overloaded
+from impl.base.errors import InvalidArgument, MembershipConflict, Overloaded
 from impl.config.cluster import NODE_ID, NODES_MAX
 from impl.config.settings import Settings
 from impl.node.membership.calls import GetProgress, GetUsage, MoveCalls, MoveProgress
@@ -131,11 +131,6 @@ class Changes:
             now = await self._register.read()
             if (wanted := change(now)) == now:
                 return now
-            if not now.epoch and (silent := sorted(set(self.nodes_up()).difference(await self.progress()))):
-                raise NotReady(
-                    f"{', '.join(silent)} did not confirm that it supports membership changes; try again, or upgrade "
-                    "it if it runs an older release"
-                )
             if await self._register.advance(wanted):
                 return replace(wanted, epoch=wanted.epoch + 1)
         raise Overloaded("the membership keeps changing; try again")

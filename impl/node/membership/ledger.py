@@ -47,7 +47,6 @@ from impl.node.register_store import RequestHandlers
 from impl.node.store import ExternalCopies
 from impl.protocol import striping
 from impl.protocol.disks import copies_for
-from impl.protocol.upgrade import Feature
 
 IN_FLIGHT_S: Final = 0.2
 """The time that a write gets to reach its last replica, before that copy counts as missing."""
@@ -350,11 +349,7 @@ class Ledger:
 
     async def _with_disks(self, entry: LedgerEntry, slot: int, parts: Sequence[PartRef]) -> LedgerEntry:
         codes, factor = self._context.settings.bodies.codes.values(), self._epochs.current.factor
-        if (
-            len(entry.verified) != 1
-            or copies_for(factor, codes) == 1
-            or not self._context.version.has(Feature.DISK_TABLE)
-        ):
+        if len(entry.verified) != 1 or copies_for(factor, codes) == 1:
             return entry
         digests = {entry.slot: (), slot: tuple(ref.digest for ref in parts)}
         counts = [await self._calls.ask(entry.verified[0], CountCopies(*each), DiskCopies) for each in digests.items()]
@@ -501,7 +496,7 @@ class Ledger:
     async def _on_disks(self, slot: int, stripe: PartRef, copies: Collection[striping.Copy]) -> list[striping.Copy]:
         """Return the (node, index) pairs with "node/disk" in place of each node. A silent node counts as one disk."""
         counts = Counter(node for node, _ in copies)
-        several = [node for node in counts if counts[node] > 1 and self._context.version.has(Feature.DISK_TABLE)]
+        several = [node for node in counts if counts[node] > 1]
         disks = await self._holders.ask_all(several, LocateShards(slot, stripe), dict[int, int])
         return [(f"{node}/{disks.get(node, {}).get(index)}", index) for node, index in copies]
 

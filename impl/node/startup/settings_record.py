@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 import msgspec
 import structlog
@@ -22,6 +23,9 @@ from impl.base.errors import ConfigError, PeerError
 from impl.cluster.handshake import differences
 from impl.cluster.peers import Peers
 from impl.storage.layout import AGREED_SETTINGS
+
+_RETIRED: Final = ("log.address", "None")
+"""The key and default value of a removed setting, which the records of earlier releases contain."""
 
 log = structlog.get_logger(__name__)
 
@@ -128,8 +132,9 @@ class Presenting:
 
 def _read(directory: Path, disk: Disk) -> _Content | None:
     try:
-        return msgspec.json.decode(disk.read(directory / AGREED_SETTINGS), type=_Content)
+        stored = msgspec.json.decode(disk.read(directory / AGREED_SETTINGS), type=_Content)
     except FileNotFoundError:
         return None
     except (OSError, ValueError, msgspec.DecodeError):
         return _Content({}, is_withdrawn=True)
+    return _Content(dict(each for each in stored.values.items() if each != _RETIRED), stored.is_withdrawn)

@@ -20,7 +20,6 @@ from impl.base.errors import AmberioError, OriginThrottled, OriginUnavailable, O
 from impl.base.model import Head, attribute
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import STORAGE_CLASS, attributes_in
-from impl.cluster.version import ClusterVersion
 from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tier import OriginTier
@@ -29,7 +28,6 @@ from impl.origin.pages.calls import Key
 from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
 from impl.protocol.origin_events import Published
-from impl.protocol.upgrade import Feature
 
 REFRESH_S: Final = 2.0
 """The maximum time for which a request waits for the origin, if an expired entry can answer it."""
@@ -79,14 +77,13 @@ def ttl_s(tier: OriginTier) -> float:
 class KnownKeys:
     """The component that reads and updates the index for exclusive origins, in terms of the cluster's paths."""
 
-    def __init__(self, index: Index, version: ClusterVersion) -> None:
-        self._version = version
+    def __init__(self, index: Index) -> None:
         self._index = index
         self._refreshes: set[asyncio.Task[object]] = set()
 
     def tier_of(self, route: Route) -> OriginTier | None:
         """Return the origin whose index may answer for a route, or None for the default origin, a move or a detach."""
-        return route.lookup if route.lookup and self._is_indexed(route.lookup) and route.former is None else None
+        return route.lookup if route.lookup and route.lookup.bucket and route.former is None else None
 
     async def absence(self, tier: OriginTier, path: str) -> tuple[bool, bool]:
         """Return whether the index shows that a path has no object, and whether the origin should be asked first.
@@ -168,7 +165,7 @@ class KnownKeys:
         Raises:
             AmberioError: The state may not be published, so the register must stay.
         """
-        if not self._is_indexed(tier):
+        if not tier.bucket:
             return "no_index"
         exchange = await self._index.note(tier.id, [only(key := tier.relative_key(path))])
         if not await confirm():
@@ -182,12 +179,9 @@ class KnownKeys:
             task.cancel()
         await asyncio.gather(*self._refreshes, return_exceptions=True)
 
-    def _is_indexed(self, tier: OriginTier) -> bool:
-        return bool(tier.bucket) and self._version.has(Feature.CACHE_INDEX)
-
     async def _try_note(self, tier: OriginTier, keys: KeyRange) -> Exchange | None:
         with suppress(AmberioError):
-            return await self._index.note(tier.id, [keys]) if self._is_indexed(tier) else None
+            return await self._index.note(tier.id, [keys]) if tier.bucket else None
         return None
 
     async def _try_publish(self, exchange: Exchange | None, seen: Observation) -> bool:

@@ -12,7 +12,6 @@ from typing import Final
 
 from impl.node.context import NodeContext
 from impl.origin.pages.calls import ListShipments, NodeCalls
-from impl.protocol.upgrade import Feature
 
 POLL_S: Final = 0.1
 
@@ -44,7 +43,7 @@ class RunningShipments:
     async def await_older(self, generations: Mapping[str, int]) -> None:
         """Wait until no node that responds is shipping one of these paths in a lower generation than the given one."""
         context = self._context
-        if not generations or not context.version.has(Feature.SHIPMENT_LISTS):
+        if not generations:
             return
         nodes = [node for node in self._calls.nodes() if context.liveness.status(node).status != "down"]
         while nodes := await self._shipping_older(nodes, generations):

@@ -134,9 +134,7 @@ class Tiering(Job):
 
         # Reading and writing registers
         importer = Importer(context, resolver, reader, coordinator, uploads)
-        self.lookup = lookup = Lookup(
-            context, resolver, reader, coordinator, pages, importer, KnownKeys(index, context.version)
-        )
+        self.lookup = lookup = Lookup(context, resolver, reader, coordinator, pages, importer, KnownKeys(index))
         self.overlay = Overlay(context, resolver, lookup, lister)
         self.discovery = Discovery(context, resolver.default, reader, coordinator)
         self.assigner = assigner = Assigner(context, resolver, reader, coordinator, uploads, fetcher)

@@ -21,7 +21,6 @@ from impl.origin.pages import calls
 from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import age_s
 from impl.protocol.key_ranges import KeyRange, only
-from impl.protocol.upgrade import Feature
 
 
 class PinHolder:
@@ -44,7 +43,7 @@ class PinHolder:
         """Read a bucket's origin, make this node's reservations match its pins, and return it. Raises NoQuorum."""
         async with self._applying[bucket]:  # A slow read of an older record must not release a new pin's blocks.
             origin = await self._cache.origins.of(bucket)
-            pins = origin.all_pins if origin and self._context.version.has(Feature.CACHE_INDEX) else ()
+            pins = origin.all_pins if origin else ()
             wanted = {Reservation(bucket, origin.id, pin.prefix, pin.reserved_bytes) for pin in pins if origin}
             self._origins.pop(bucket, None)
             self._origins |= {bucket: origin} if origin and pins else {}

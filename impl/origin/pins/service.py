@@ -27,7 +27,6 @@ from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import Page, partition_of
 from impl.protocol.key_ranges import KeyRange, below
 from impl.protocol.pins import Agreement
-from impl.protocol.upgrade import Feature
 
 METADATA_BYTES: Final = 1024
 """The space that a pin reserves for an object's entry and register, in addition to several copies of its key."""
@@ -84,7 +83,6 @@ class Pins(Job):
     async def readiness(self, name: Key) -> Readiness:
         """Return whether a pin is ready now, and what it lacks. If that cannot be found out, the pin is not ready."""
         try:
-            self._context.version.require(Feature.CACHE_INDEX)
             return await self._calls.ask_first(self._candidates(name), ReportPin(name), Readiness)
         except AmberioError as error:
             return Readiness(is_fetching=error.status == 503, reasons=[str(error)])
@@ -158,7 +156,6 @@ class Pins(Job):
         return self._maintainers[name]
 
     async def _source_of(self, name: Key) -> Source:
-        self._context.version.require(Feature.CACHE_INDEX)
         origin = await self._cache.origins.of(name.bucket)
         if origin and origin.id == name.origin_id and origin.is_shared:
             return SharedSource(self._cache.shared(name.bucket, origin))

@@ -104,8 +104,7 @@ def _ask(session: Session, method: str, member: Mapping[str, Any]) -> list[Findi
     except CommandError as error:
         if member["report"] is None:
             return [NODE("unchecked", str(error), f"start it, or {there}")]
-        remedy = "if it, or the node at --endpoint, has a release without this command, upgrade that; else try again"
-        return [NODE("unchecked", f"it cannot be asked: {error}", remedy)]
+        return [NODE("unchecked", f"it cannot be asked: {error}", "try again")]
     if examination.is_running:
         return None
     return examination.findings or [NODE("unchecked", "it has restarted meanwhile", "try again")]

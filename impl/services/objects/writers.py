@@ -30,7 +30,6 @@ from impl.protocol.change import named_version, recorded, resolved
 from impl.protocol.events import Operation
 from impl.protocol.operations import NO_CONDITION, Condition, Delete, Write
 from impl.protocol.retention import ObjectLock, lock_of, with_lock
-from impl.protocol.upgrade import Feature
 from impl.services.objects import events
 from impl.services.objects.versions import (
     GLOBAL_ID,
@@ -213,7 +212,7 @@ class _Writer:
         unchanged = Condition("generation_is", generation=head.generation if head else 0)
         condition = unchanged if terms["condition"] == NO_CONDITION else terms["condition"]  # an amend has its own
         attributes = stamp.on(terms.get("attributes", ()))
-        if self._original and operation != "amend" and self._node.has(Feature.GLOBAL_VERSION_IDS):
+        if self._original and operation != "amend":
             await self._require_unused(path, stamp, self._original.id)
             attributes += await attributes_of_replica(self._node, path, head, self._original)
         return _Terms(condition=condition, write_id=terms["write_id"], attributes=attributes)
@@ -252,7 +251,7 @@ class _Writer:
 
     def _replicated(self, operation: Operation, write_id: str, attributes: Attributes) -> Attributes:
         """Return the attributes for a change that will be replicated: a new version gets a status and a global id."""
-        if operation != "amend" and self._node.has(Feature.GLOBAL_VERSION_IDS):
+        if operation != "amend":
             attributes = with_attribute(attributes, GLOBAL_ID, new_global_id(self._node.cluster_id, write_id))
         return with_attribute(attributes, STATUS, "PENDING") if operation == "put" else attributes
 

@@ -34,18 +34,19 @@ from impl.storage.listing import deletion_of, without_body
 class KeyValueEngine(KeyValueView):
     """A storage engine that keeps checksummed records in a key-value backend, and their indexes in memory.
 
-    The constructor reads and verifies every record, and closes the backend if that fails.
+    The constructor reads and verifies every record, and closes the backend if that fails. Records of an older format
+    need no conversion: the first commit raises the format's number, and earlier releases then refuse them.
 
     Raises:
         Damaged: A record is missing or was rolled back, or a record other than a register is corrupt.
-        ConfigError: The records have an unsupported format.
+        ConfigError: The records have an unsupported format, or an older one while `may_migrate` is false.
         InternalError: The disk failed.
     """
 
     has_snapshots = False
     needs_structure_check = True
 
-    def __init__(self, backend: KeyValueBackend) -> None:
+    def __init__(self, backend: KeyValueBackend, *, may_migrate: bool = True) -> None:
         super().__init__(KeyValueContents(backend))
         self.place = backend.place
         self._backend = backend
@@ -53,7 +54,7 @@ class KeyValueEngine(KeyValueView):
         self._digest = Digest(VERSIONS[OLDEST].keyvalue_format, 0, 0)
         self._failure: InternalError | None = None
         try:
-            self._read_everything()
+            self._read_everything(may_migrate)
         except BaseException as error:
             backend.close()
             if isinstance(error, BadRecord):
@@ -222,7 +223,7 @@ class KeyValueEngine(KeyValueView):
         contents.events = [last for last in contents.events if last > batch.prune]
         contents.events += [number for number, _ in batch.events[-1:]]
 
-    def _read_everything(self) -> None:
+    def _read_everything(self, may_migrate: bool) -> None:
         """Build the indexes, and verify all records against the digest. Raises BadRecord on a mismatch."""
         keys = sorted(self._backend.all_keys())
         if not keys:
@@ -231,6 +232,11 @@ class KeyValueEngine(KeyValueView):
         if not OLDEST_FORMAT <= recorded.format <= (newest := VERSIONS[NEWEST].keyvalue_format):
             raise ConfigError(
                 f"{self.place}: has format {recorded.format}, not {newest}; use the version that wrote it"
+            )
+        if recorded.format < (needed := VERSIONS[OLDEST].keyvalue_format) and not may_migrate:
+            raise ConfigError(
+                f"{self.place}: has format {recorded.format}, this version needs {needed}; start it without "
+                "--no-migrate to migrate the data, or start the version that wrote it"
             )
         checksums, floors = self._contents.checksums, dict[int, Register]()
         hashes = values = 0

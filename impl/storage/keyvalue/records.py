@@ -30,7 +30,7 @@ from impl.storage.disk_labels import DiskEntry
 OLDEST_FORMAT: Final = 2
 """The oldest record format that this release can read.
 
-Format 2 lacks only the index of versions, and becomes format 3 with the first commit (impl/protocol/upgrade.py).
+Later formats only add to it, so the first commit raises the number without a conversion (impl/protocol/upgrade.py).
 """
 REGISTERS: Final = "registers/"
 NODE: Final = "node"

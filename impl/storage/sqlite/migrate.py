@@ -5,12 +5,12 @@ and a new database goes through all steps, so its schema is identical to that of
 add a step; never edit one that was released. Numbers below OLDEST_FORMAT belong to development versions, and are
 refused.
 
-A start migrates only to FORMAT, that of the oldest cluster version (impl/protocol/upgrade.py), so that the previous
-release can still open the file. ONLINE_STEPS lead on from there when an upgrade is finalized. They run in one commit
-while the node serves, so they must take no longer than one: they may add tables, but not rewrite rows.
+A start migrates to FORMAT, that of the oldest cluster version which this release supports (impl/protocol/upgrade.py).
+If the release supports a later version too, ONLINE_STEPS lead on from there when the upgrade is finalized. They run in
+one commit while the node serves, so they must take no longer than one: they may add tables, but not rewrite rows.
 
-A database below FORMAT is first copied to `registers.db.format-<n>.backup`: complete, fsynced, read back and compared.
-Then all steps and the new number are one transaction, so a crash leaves either the old format or the new one.
+If a step rewrites or drops rows, the database is first copied to `registers.db.format-<n>.backup`: complete, fsynced,
+read back and compared. All steps and the new number are one transaction, so a crash leaves the old format or the new.
 **A backup may be restored only if the node has not served since**: an acceptor that returns to an older state has
 forgotten promises. After that, treat the node as one that has lost its disk.
 """
@@ -109,35 +109,27 @@ def _drop_imported(connection: apsw.Connection) -> None:
     connection.execute("DROP TABLE imported")
 
 
-def _allow_version_index(connection: apsw.Connection) -> None:
-    """Change nothing, because this format exists only to lock out releases that do not know version indexes.
-
-    Heads are shortened later, while the node serves. An earlier release would ignore their index and lose versions.
-    """
-
-
-def _allow_version_2(connection: apsw.Connection) -> None:
-    """Change nothing, because this format exists only to lock release 0.1 out of cluster version 2.
-
-    That release could not read the messages of the other nodes.
-    """
+def _lock_out(connection: apsw.Connection) -> None:
+    """Change nothing, because the format's number alone keeps earlier releases from data that they would misread."""
 
 
 STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
     12: _create,
     13: _add_summaries,
     14: _drop_imported,
-    15: _allow_version_index,
+    15: _lock_out,  # heads may have an index of their versions
+    16: _lock_out,  # cluster version 2
+    17: _lock_out,  # cluster version 3
 }
 """The migration to each format from the previous one, by format number. The first starts from an empty file.
 
 Each step runs within the caller's transaction.
 """
-ONLINE_STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {16: _allow_version_2}
+ONLINE_STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {}
+"""The steps to the formats after `FORMAT`, which run when an upgrade is finalized."""
 OLDEST_FORMAT: Final = min(STEPS)
 FORMAT: Final = max(STEPS)
 """The format of a new database, and of one that a start has migrated."""
-NEWEST_FORMAT: Final = max(ONLINE_STEPS)
 COPIES: Final = 4
 """The free space that a migration needs, as a multiple of the database's size.
 
@@ -158,9 +150,10 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
         apsw.Error: The database cannot be read.
     """
     seen = int(connection.pragma("user_version"))
-    if seen and not OLDEST_FORMAT <= seen <= NEWEST_FORMAT:
+    newest = max(ONLINE_STEPS, default=FORMAT)
+    if seen and not OLDEST_FORMAT <= seen <= newest:
         raise ConfigError(
-            f"{file}: has format {seen}, this version reads formats {OLDEST_FORMAT} to {NEWEST_FORMAT}; "
+            f"{file}: has format {seen}, this version reads formats {OLDEST_FORMAT} to {newest}; "
             "nothing was changed; start the version that wrote it"
         )
     if seen == 0:
@@ -169,13 +162,13 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
     elif seen < FORMAT and not may_migrate:
         raise ConfigError(
             f"{file}: has format {seen}, this version needs {FORMAT}; start it without --no-migrate to migrate the "
-            "data, of which a backup is kept, or start the version that wrote it"
+            "data, or start the version that wrote it"
         )
     return seen
 
 
 def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None = None) -> None:
-    """Back up a database, and migrate it from the format `seen` (0 if it is new) to `FORMAT`.
+    """Migrate a database from the format `seen` (0 if it is new) to `FORMAT`, after a backup if rows will change.
 
     Nothing happens if the database is up to date. No other connection may have it open. After DiskFull or ConfigError
     the registers are unchanged, except that corrupt pages may have been repaired.
@@ -187,7 +180,8 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
     """
     if seen >= FORMAT:
         return
-    if seen:
+    steps = [step for number, step in sorted(STEPS.items()) if number > seen]
+    if seen and any(step is not _lock_out for step in steps):
         backup = backup_of(file, seen)
         log.info("migrating the data, after a backup", file=str(file), of=seen, to=FORMAT, backup=str(backup))
         try:
@@ -201,8 +195,8 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
     connection.pragma("temp_store", "memory")  # some 25 bytes a row; the system's temporary directory may be tiny
     try:
         with transaction(connection):
-            for number in range(max(seen + 1, OLDEST_FORMAT), FORMAT + 1):
-                STEPS[number](connection)
+            for step in steps:
+                step(connection)
             connection.pragma("user_version", FORMAT)
     except apsw.FullError:
         raise DiskFull(

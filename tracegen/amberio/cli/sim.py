@@ -66,7 +66,6 @@ def sim_command(
     ] = None,
     runs: Runs = RUNS / "sim",
     keep_all: Annotated[bool, typer.Option("--keep-all", help="Also keep adequate runs that pass.")] = False,
-    _ignored: Annotated[int, typer.Option("--tlc-every", hidden=True)] = 0,  # older scripts still pass it
     rank: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write the seeds that cover most of the spec to this file.")
     ] = None,

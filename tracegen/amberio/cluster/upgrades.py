@@ -1,7 +1,7 @@
-"""Support for upgrade tests: unpacking Amberio's previous release, and querying the versions of nodes.
+"""Support for upgrade tests: unpacking other releases of Amberio, and querying the versions of nodes.
 
-The faults in `tracegen/faults/upgrade.py` use this. Only the package `impl` of the previous release is taken, and it
-runs with the dependencies of the current release.
+The faults in `tracegen/faults/upgrade.py` use this. Only the package `impl` of another release is taken, and it runs
+with the dependencies of the current release.
 """
 
 import compileall
@@ -22,18 +22,17 @@ import msgspec
 from checker.resources import package_directory
 from checker.tla.user_cache import process_cache
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
+from tracegen.amberio.cluster.next_release import make_next
 from tracegen.amberio.cluster.probes import CONNECTED_S, is_connected
 from tracegen.amberio.cluster.scripting import until
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
 
-PREVIOUS: Final = "5e121704"
-"""The revision of the release before this one, 0.1.0."""
 RESPONSE_S: Final = 10.0
 
 
 @cache
-def unpacked(release: str = PREVIOUS) -> Path:
+def unpacked(release: str) -> Path:
     """Copy the server package `impl` of a release into a temporary directory, and return that directory.
 
     `release` is a source directory, a wheel or a git revision. The copy lasts as long as this process, and any user in
@@ -42,6 +41,18 @@ def unpacked(release: str = PREVIOUS) -> Path:
     Raises:
         HarnessError: The release cannot be found, or has no package `impl`.
     """
+    return _readable(_copy_of(release))
+
+
+@cache
+def unpacked_next() -> Path:
+    """Return a directory like those of `unpacked`, with the made-up release that follows this one."""
+    directory = _copy_of(str(package_directory("impl").parent))
+    make_next(directory)
+    return _readable(directory)
+
+
+def _copy_of(release: str) -> Path:
     directory = Path(tempfile.mkdtemp(prefix="release-", dir=process_cache()))
     if Path(release, "impl").is_dir():
         shutil.copytree(Path(release, "impl"), directory / "impl", ignore=shutil.ignore_patterns("tests"))
@@ -52,6 +63,10 @@ def unpacked(release: str = PREVIOUS) -> Path:
             opened.extractall(directory, names)
     if not (directory / "impl").is_dir():
         raise HarnessError(f"{release} has no package `impl`; name a wheel of Amberio")
+    return directory
+
+
+def _readable(directory: Path) -> Path:
     compileall.compile_dir(directory, quiet=2)  # a container cannot write here
     for path in (directory, *directory.rglob("*")):
         path.chmod(0o755 if path.is_dir() else 0o644)
@@ -96,9 +111,10 @@ class AmberioUpgrades:
         return re.search(r"has format \d+, ", output) is not None
 
     async def _gauge(self, node: str, name: str) -> int:
-        """Return the value of a node's version metric, or 1 if the metric is missing, as it is in release 0.1."""
         found = re.search(rf"^{name} (\d+)", (await self._ask(node, "GET", "/_metrics")).decode(), re.MULTILINE)
-        return int(found[1]) if found else 1
+        if not found:
+            raise HarnessError(f"{node} has no metric {name}")
+        return int(found[1])
 
     async def _ask(self, node: str, method: str, target: str, body: bytes = b"") -> bytes:
         response = await Sender(self._cluster, node, ROOT_KEY, timeout_s=RESPONSE_S).send(method, target, {}, body)

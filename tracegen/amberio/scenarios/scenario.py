@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from checker.resources import package_directory, spec_file
+from impl.protocol.upgrade import NEWEST
 from tracegen.amberio import MANIFEST_NAME
 from tracegen.amberio.scenarios import operations
 from tracegen.amberio.scenarios.codes import read_code
@@ -293,7 +294,8 @@ class ClusterShape:
         code: The erasure code for bodies above 64 KiB, such as "rs 4+2" (`codes.py`), or "none".
         later_code: The code that a node uses after a restart, so that bodies are converted, or "same". A change needs
             the simulator.
-        version: The initial cluster version, for the faults of `tracegen/faults/upgrade.py`, or 0 for the newest.
+        version: The initial cluster version, for the faults of `tracegen/faults/upgrade.py`. Unless it is 0, the nodes
+            run the made-up next release (cluster/next_release.py), or are upgraded to it.
     """
 
     nodes: int = 3
@@ -546,7 +548,9 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
     if not cluster.version and {Capability.RELEASES, Capability.VERSIONS} & {*needs_of(scenario).values()}:
-        reader.error("cluster.version", "is missing", "give the cluster version of the previous release")
+        reader.error("cluster.version", "is missing", f"give the cluster version of this release, {NEWEST}")
+    if cluster.version not in (0, NEWEST):
+        reader.error("cluster.version", f"is {cluster.version}", f"give the cluster version of this release, {NEWEST}")
     if origin.holds and (wrong := _no_import(scenario)):
         reader.error("origin.holds", f"is {origin.holds}", wrong)
     return scenario

@@ -82,7 +82,7 @@ def test_a_new_database_has_exactly_the_schema_of_a_migrated_one(tmp_path: Path)
     assert not migrate.backup_of(tmp_path / "new.db", 0).exists()
 
 
-@pytest.mark.parametrize("number", [1, OLD - 1, migrate.NEWEST_FORMAT + 1])
+@pytest.mark.parametrize("number", [1, OLD - 1, migrate.FORMAT + 1])
 def test_an_unknown_format_is_refused_and_not_taken_for_damaged(tmp_path: Path, number: int) -> None:
     """A node would quarantine a damaged database, and start without it."""
     make_old(file := tmp_path / "registers.db", old_rows())

@@ -8,7 +8,7 @@ import hashlib
 import random
 import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, nullcontext, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
 from functools import partial
 from itertools import islice
 from typing import Final, cast
@@ -30,6 +30,7 @@ from impl.storage.memory import MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 from tracegen.amberio.cluster import foreign
 from tracegen.amberio.cluster.client.retrying import BLOBS
+from tracegen.amberio.cluster.next_release import as_next_release
 from tracegen.amberio.cluster.sim.audits import stripes
 from tracegen.amberio.cluster.sim.audits.disks import audit, corrupt_rows, rows_left, unstored
 from tracegen.amberio.cluster.sim.audits.failure_detector import DetectorAudit
@@ -229,6 +230,9 @@ class SimCluster:
         self._quiescence = Quiescence(tuple(self._nodes.values()), shape, origin)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """The random generator for the speed at which clients transfer bodies, or None for instant transfers."""
+        self._release = ExitStack()
+        if shape.version:
+            self._release.enter_context(as_next_release())
 
     def _found(self, shape: ClusterShape) -> None:
         self.shape = shape
@@ -451,6 +455,7 @@ class SimCluster:
 
     def close(self) -> None:
         """Release the resources of all nodes and disks. The event loop must have stopped."""
+        self._release.close()
         for node in self._nodes.values():
             node.bury_for_good()
         for disk in self._disks.values():

@@ -72,4 +72,4 @@ def api_of(scenario: AmberioScenario) -> Api:
     """Return a new adapter for the API that a scenario's clients use: S3 or the native API."""
     if scenario.workload.api == "s3":
         return S3(scenario.bucket, scenario.workload.versioning)
-    return Native(is_upgraded=any(fault.nemesis == "finalize" for fault in scenario.faults))
+    return Native()

@@ -58,8 +58,7 @@ class Native:
     is_id_traced = True
     lists: tuple[OperationKind, ...] = ("list",)
 
-    def __init__(self, is_beside_s3: bool = False, *, is_upgraded: bool = False) -> None:
-        self._is_upgraded = is_upgraded
+    def __init__(self, is_beside_s3: bool = False) -> None:
         self._is_beside_s3 = is_beside_s3
         self._sizes = Sizes()
         self._etags: dict[str | None, str] = {}  # by the SHA-256 of the body
@@ -83,8 +82,7 @@ class Native:
         result = _written(response, deleted=not is_put)
         if is_put and not result.is_replay:
             self._sizes.learn(result.etag, len(write.body))
-            # Finalizing an upgrade changes the ETag that small bodies get (docs/changelog.md).
-            if result.outcome == "ok" and result.etag and not self._is_upgraded:
+            if result.outcome == "ok" and result.etag:
                 known = self._etags.setdefault(write.sha256, result.etag)
                 if known != result.etag:  # a retry would be mistaken for another write
                     return replace(result, unexpected=f"the same bytes got the etags {known} and {result.etag}")

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
+from impl.protocol.upgrade import NEWEST
 from tracegen.amberio.scenarios.generator.base import QUIET_S, RESPONSE_MS
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.core.nemesis import NODES_FOR, FaultSpec
@@ -160,14 +161,13 @@ def _with_files_engine(rng: random.Random, scenario: AmberioScenario) -> Amberio
 
 
 def _with_an_upgrade(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
-    """Begin with the oldest cluster version, and finalize the upgrade during the load."""
-    needs_newest = scenario.origin.is_there or (scenario.cluster.nodes == 1 and scenario.cluster.code != "none")
-    if needs_newest or "disk_restored" in fault_kinds(scenario):  # which tolerates no other fault
+    """Begin with this release's cluster version, and finalize the upgrade to the next one during the load."""
+    if "disk_restored" in fault_kinds(scenario):  # which tolerates no other fault
         return scenario
     at_s = round(rng.uniform(QUIET_S, scenario.duration_s - 2 * QUIET_S), 2)
     for_s, target = round(scenario.duration_s - QUIET_S - at_s, 2), rng.choice(scenario.cluster.founders)
     faults = (*scenario.faults, FaultSpec("finalize", at_s, for_s, target=target))
-    return replace(scenario, cluster=replace(scenario.cluster, version=1), faults=faults)
+    return replace(scenario, cluster=replace(scenario.cluster, version=NEWEST), faults=faults)
 
 
 def _with_bridges(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:

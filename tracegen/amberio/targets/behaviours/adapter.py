@@ -17,7 +17,6 @@ from impl.node.topology import Topology
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Write
 from impl.protocol.retention import QuorumTime
-from impl.protocol.upgrade import Feature
 from impl.server.tiered_node import TieredView
 from impl.storage.memory import Dictionary, MemoryQuota
 from tracegen.amberio.cluster.scripting import BrokenPromise
@@ -171,9 +170,6 @@ class SteppedNode(TieredView):
         self._clock, self._random = adapter.clock, adapter.random
         self._log, self._view, self.log_name = None, "routed", None
         self._locate = lambda path: (0, REPLICAS)
-
-    def has(self, feature: Feature) -> bool:
-        return True
 
     def lag(self) -> None:
         return None

@@ -11,12 +11,12 @@ from impl.base.errors import AmberioError, UpgradeIncomplete
 from impl.node.membership.changes import NodeChange
 from impl.node.startup.opening import initialise
 from impl.node.upgrades import Finalized
-from impl.protocol.upgrade import NEWEST, OLDEST
+from tracegen.amberio.cluster.next_release import CURRENT, NEXT
 from tracegen.amberio.cluster.scripting import until
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.tests.sim.test_moves import Operated, run
 
-OLD = ClusterShape(version=OLDEST, slots=4)
+OLD = ClusterShape(version=CURRENT, slots=4)
 
 
 def versions(cluster: Operated) -> set[tuple[int, int]]:
@@ -49,25 +49,25 @@ def test_after_a_power_cut_at_any_moment_of_finalizing_all_nodes_have_the_same_v
         with suppress(AmberioError):
             await finalizing
         await cluster.start_node(victim)
-        await until("all have one version", lambda: versions(cluster) in ({(OLDEST,) * 2}, {(NEWEST,) * 2}))
+        await until("all have one version", lambda: versions(cluster) in ({(CURRENT,) * 2}, {(NEXT,) * 2}))
         assert await cluster.head(victim, "kept") is not None
         assert await cluster.stop() == []
 
-    run(ClusterShape(version=OLDEST, slots=4, engine=engine, disks_per_node=2), tmp_path, script)
+    run(ClusterShape(version=CURRENT, slots=4, engine=engine, disks_per_node=2), tmp_path, script)
 
 
 def test_finalizing_waits_for_a_member_until_it_is_dead_and_that_node_follows_when_it_returns(tmp_path: Path) -> None:
     async def script(cluster: Operated) -> None:
-        assert await finalize(cluster, is_dry_run=True) == Finalized(OLDEST, NEWEST)
+        assert await finalize(cluster, is_dry_run=True) == Finalized(CURRENT, NEXT)
         await cluster.kill("n3")
         await asyncio.sleep(0.1)
         with pytest.raises(UpgradeIncomplete, match=r"n3 is down.*nothing was changed"):
             await finalize(cluster)
-        assert versions(cluster) == {(OLDEST, OLDEST)}
+        assert versions(cluster) == {(CURRENT, CURRENT)}
         await cluster.ask_for(NodeChange("n3", state="dead"))
-        assert await finalize(cluster) == Finalized(OLDEST, NEWEST) and versions(cluster) == {(NEWEST, NEWEST)}
+        assert await finalize(cluster) == Finalized(CURRENT, NEXT) and versions(cluster) == {(NEXT, NEXT)}
         await cluster.start_node("n3")
-        assert versions(cluster) == {(NEWEST, NEWEST)} and await finalize(cluster) == Finalized(NEWEST, NEWEST)
+        assert versions(cluster) == {(NEXT, NEXT)} and await finalize(cluster) == Finalized(NEXT, NEXT)
 
     run(OLD, tmp_path, script)
 
@@ -75,23 +75,23 @@ def test_finalizing_waits_for_a_member_until_it_is_dead_and_that_node_follows_wh
 def test_a_node_that_has_prepared_completes_the_finalization_without_the_one_that_began_it(tmp_path: Path) -> None:
     async def script(cluster: Operated) -> None:
         records = cluster.running("n2").context.store.records
-        await cluster.sim_node("n2").run(records.raise_version(prepared=NEWEST, entered=records.version))
+        await cluster.sim_node("n2").run(records.raise_version(prepared=NEXT, entered=records.version))
         await cluster.kill("n2")
         await cluster.start_node("n2")
-        await until("all have entered it", lambda: versions(cluster) == {(NEWEST, NEWEST)})
+        await until("all have entered it", lambda: versions(cluster) == {(NEXT, NEXT)})
 
     run(OLD, tmp_path, script)
 
 
 @pytest.mark.parametrize("is_declared_new", [False, True])
-@pytest.mark.parametrize("version", [OLDEST, NEWEST])
+@pytest.mark.parametrize("version", [CURRENT, NEXT])
 def test_a_node_with_an_empty_disk_takes_the_version_of_its_cluster_and_not_its_own(
     version: int, is_declared_new: bool, tmp_path: Path
 ) -> None:
     async def script(cluster: Operated) -> None:
         await cluster.kill("n3")
         await cluster.lose_disk("n3")
-        prefer(cluster, "n3", OLDEST + NEWEST - version)
+        prefer(cluster, "n3", CURRENT + NEXT - version)
         assert not (is_declared_new and cluster.sim_node("n3").command(initialise))
         await cluster.start_node("n3")
         assert versions(cluster) == {(version, version)}
@@ -105,9 +105,9 @@ def test_a_new_cluster_begins_at_the_newest_version(is_declared_new: bool, tmp_p
         for node in cluster.nodes:
             await cluster.kill(node)
             cluster.make_new(node)
-            prefer(cluster, node, NEWEST)
+            prefer(cluster, node, NEXT)
             assert not (is_declared_new and cluster.sim_node(node).command(initialise))
         await asyncio.gather(*map(cluster.start_node, cluster.nodes[: 2 if is_declared_new else 3]))
-        assert versions(cluster) == {(NEWEST, NEWEST)}
+        assert versions(cluster) == {(NEXT, NEXT)}
 
     run(OLD, tmp_path, script)

@@ -132,7 +132,7 @@ function summary() {
     ),
     tile(
       "Free space",
-      size(sum(reachable(), (node) => node.report.free_bytes ?? 0)),
+      size(sum(reachable(), (node) => node.report.free_bytes)),
       `on ${counted(disks.length, "disk")}, for all replicas`,
     ),
     lags.length

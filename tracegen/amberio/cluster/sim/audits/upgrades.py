@@ -37,7 +37,7 @@ class VersionAudit:
         for node, context in running:
             self._outsiders |= {each.name for each in nodes}.difference(context.epochs.current.serving)
             version, formats = context.version.current, [disk.state.version for disk in context.store.disks.serving]
-            has_sent = context.endpoint.counters.sent[FrameKind.VERSION] or context.liveness.facts
+            has_sent = context.endpoint.counters.sent[FrameKind.VERSION]
             if not self._upgrades.is_finalize_requested and (max(version, *formats) > self._first or has_sent):
                 yield f"{node.name} uses a format of a later version, and nobody has finalized the upgrade"
             if min(formats) < version:
