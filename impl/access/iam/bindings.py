@@ -52,7 +52,7 @@ async def bind(policy: Policy, find_account: FindAccount) -> Bindings:
 
 
 @memoize()
-def bound(parser: Callable[[Text, str], Policy], document: Text, name: str, bindings: Bindings) -> Policy:
+def bound(parser: Callable[[Text, str, bool], Policy], document: Text, name: str, bindings: Bindings) -> Policy:
     """Parse a stored policy, and restrict its grants to the users and roles that `bindings` identifies.
 
     An entity that was deleted and created again under the same ARN gets no grant. A document that cannot be parsed

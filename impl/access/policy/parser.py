@@ -78,7 +78,7 @@ class _Document(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fie
 
 
 @memoize()
-def parse(document: bytes, bucket: str) -> Policy:
+def parse(document: bytes, bucket: str, is_stored: bool = False) -> Policy:
     """Parse and validate the JSON policy of the named bucket. Results are cached.
 
     Raises:
@@ -94,11 +94,11 @@ def parse(document: bytes, bucket: str) -> Policy:
             _check_action(action, resources, bucket, is_any=is_not_action or is_not_resource)
         return _principals(parsed, _CALLERS | {"Service"})
 
-    return _policy(document, "the bucket's policy", checked, "s3")
+    return _policy(document, "the bucket's policy", checked, "s3", is_stored)
 
 
 @memoize(2 * 1024 * 1024)
-def parse_identity(document: str, label: str) -> Policy:
+def parse_identity(document: str, label: str, is_stored: bool = False) -> Policy:
     """Parse and validate the JSON policy of a user, group, role or session. Results are cached.
 
     The policy may name the actions of any service, but no principals. `label` names the policy in explanations.
@@ -114,11 +114,11 @@ def parse_identity(document: str, label: str) -> Policy:
             if len(resource) > PATTERN_CHARS_MAX or not (resource == "*" or resource.startswith("arn:")):
                 raise MalformedPolicy(f'Resource {resource[:200]} must be in ARN format or "*".')
 
-    return _policy(document.encode(), label, checked, None)
+    return _policy(document.encode(), label, checked, None, is_stored)
 
 
 @memoize()
-def parse_trust(document: str, label: str) -> Policy:
+def parse_trust(document: str, label: str, is_stored: bool = False) -> Policy:
     """Parse and validate a trust policy, which says who may assume a role. Results are cached.
 
     The policy may name only `sts:` actions, and no resources. `label` names the policy in explanations.
@@ -134,10 +134,12 @@ def parse_trust(document: str, label: str) -> Policy:
             raise MalformedPolicy("AssumeRole policy may only specify STS AssumeRole actions.")
         return _principals(parsed, _TRUSTED)
 
-    return _policy(document.encode(), label, checked, "sts")
+    return _policy(document.encode(), label, checked, "sts", is_stored)
 
 
-def parse_attached(document: str, label: str, arn_start: str, actions: Sequence[str]) -> Policy:
+def parse_attached(
+    document: str, label: str, arn_start: str, actions: Sequence[str], is_stored: bool = False
+) -> Policy:
     """Parse and validate the policy of a resource outside S3, such as a table. Results are not cached.
 
     Args:
@@ -158,35 +160,39 @@ def parse_attached(document: str, label: str, arn_start: str, actions: Sequence[
                 raise MalformedPolicy(f'Policy has invalid resource: {resource[:200]}; use "*" or {arn_start}...')
         return _principals(parsed, _CALLERS)
 
-    return _policy(document.encode(), label, checked, actions[0].partition(":")[0])
+    return _policy(document.encode(), label, checked, actions[0].partition(":")[0], is_stored)
 
 
-def or_deny_all(parser: Callable[[Text, str], Policy], document: Text, name: str) -> Policy:
-    """Return `parser(document, name)`, or a policy that denies everything if the document cannot be parsed.
+def or_deny_all(parser: Callable[[Text, str, bool], Policy], document: Text, name: str) -> Policy:
+    """Parse a stored policy, or return a policy that denies everything if the document cannot be parsed.
 
-    This function is for stored policies, which may be unreadable because a newer server wrote them.
+    A stored policy may be unreadable because a newer server wrote it.
     """
     try:
-        return parser(document, name)
+        return parser(document, name, True)
     except MalformedPolicy:
         return deny_all(name, "unreadable")
 
 
 def _policy(
-    document: bytes, label: str, checked: Callable[[_Statement], Principals | None], service: str | None
+    document: bytes,
+    label: str,
+    checked: Callable[[_Statement], Principals | None],
+    service: str | None,
+    is_stored: bool,
 ) -> Policy:
     """Parse a policy of any kind, or raise `MalformedPolicy`.
 
     Args:
         checked: Validates a statement by the rules for this kind of policy, and returns its principals.
         service: The service of the resource that has the policy, or None for the policy of an identity.
+        is_stored: Whether the policy is in force already. It then only has to be enforceable, because an earlier
+            release may have accepted a repeated Sid, or a condition without an effect.
     """
     parsed = _document(document)
     statements = parsed.statement if isinstance(parsed.statement, list) else [parsed.statement]
     if not statements:
         raise MalformedPolicy("Missing required field Statement")
-    if service in (None, "sts"):
-        _check_sids(statements)
     patterns = [pattern for statement in statements for pattern in statement.patterns() if searched_chars(pattern)]
     searched = sum(searched_chars(pattern) + VARIABLE_CHARS * pattern.count("${") for pattern in patterns)
     if searched > SEARCHED_CHARS_MAX:
@@ -196,8 +202,19 @@ def _policy(
         )
     with_variables = parsed.version == "2012-10-17"
     read = [_statement(one, number, checked(one), with_variables) for number, one in enumerate(statements, 1)]
-    check_applicable(read, service)
+    if not is_stored:
+        if service in (None, "sts"):
+            _check_sids(statements)
+        _check_condition_keys(statements)
+        check_applicable(read, service)
     return Policy(label, read, len(document))
+
+
+def _check_condition_keys(statements: Sequence[_Statement]) -> None:
+    for statement in statements:
+        for name, keys in statement.condition.items():
+            if not keys:
+                raise MalformedPolicy(f"Policy has a condition without a key: {name[:80]}; add one, or remove it")
 
 
 def _check_sids(statements: Sequence[_Statement]) -> None:
@@ -236,9 +253,6 @@ def _no_constant(name: str) -> None:
 def _statement(parsed: _Statement, number: int, principals: Principals | None, with_variables: bool) -> Statement:
     actions, is_not_action = _actions(parsed)
     resources, is_not_resource = _resources(parsed) if parsed.names_resources else (("*",), False)
-    for name, keys in parsed.condition.items():
-        if not keys:
-            raise MalformedPolicy(f"Policy has a condition without a key: {name[:80]}; add one, or remove it")
     tests = [
         (name, key, [_plain(value) for value in (values if isinstance(values, list) else [values])])
         for name, keys in parsed.condition.items()

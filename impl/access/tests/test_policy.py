@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from impl.access.evaluator import Protection, evaluate
 from impl.access.names import resource_of
-from impl.access.policy import AccessRequest, Decision, parse
+from impl.access.policy import AccessRequest, Decision, or_deny_all, parse
 from impl.access.policy.patterns import matches
 from impl.access.principal import NOBODY
 from impl.base.s3_errors import InvalidRequest, MalformedPolicy
@@ -439,3 +439,15 @@ def test_a_policy_is_public_if_it_allows_callers_that_it_does_not_name(statement
     base = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*"}
     document = json.dumps({"Statement": [base | statement]}).encode()
     assert parse(document, "bucket").is_public is public
+
+
+@pytest.mark.parametrize(
+    "condition", [{"StringEquals": {"s3:prefix": "a"}}, {"StringEquals": {"aws:SourceVpc": "vpc-1"}}, {"Bool": {}}]
+)
+def test_a_stored_policy_stays_in_force_although_a_put_would_refuse_its_useless_condition(condition: Json) -> None:
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*"}
+    useless = statement | {"Effect": "Deny", "Resource": "arn:aws:s3:::data/other/*", "Condition": condition}
+    document = json.dumps({"Statement": [statement, useless]}).encode()
+    with pytest.raises(MalformedPolicy):
+        parse(document, "data")
+    assert [each.effect for each in or_deny_all(parse, document, "data").statements] == [Decision.ALLOW, Decision.DENY]

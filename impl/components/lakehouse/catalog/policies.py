@@ -38,12 +38,12 @@ def arn_of(warehouse: str, name: Name) -> str:
     return ARN + slashed((warehouse, *name))
 
 
-def parse(document: str, label: str, warehouse: str = "") -> Policy:
+def parse(document: str, label: str, is_stored: bool = False, *, warehouse: str = "") -> Policy:
     """Parse the JSON policy of a warehouse, namespace, table or view. `label` names the policy in messages.
 
     Raises MalformedPolicy if the document is not valid, or names an ARN outside `warehouse`.
     """
-    return parse_attached(document, label, ARN + warehouse, [f"iceberg:{action}" for action in S3_ACTION])
+    return parse_attached(document, label, ARN + warehouse, [f"iceberg:{action}" for action in S3_ACTION], is_stored)
 
 
 def of_role(role: str, principals: Sequence[str], effect: str = "Allow") -> str:

@@ -260,7 +260,7 @@ async def _bindings(call: IcebergCall, document: str) -> Bindings:
 
     Raises MalformedPolicy if the policy is not valid, and Forbidden if it is public and the bucket blocks that.
     """
-    policy = policies.parse(document, "the policy", call.warehouse.bucket.name)
+    policy = policies.parse(document, "the policy", warehouse=call.warehouse.bucket.name)
     if policy.is_public and call.warehouse.bucket.blocked.block_public_policy:
         raise Forbidden("this would be public, and the bucket blocks public policies")
     return await bind(policy, call.catalog.directory.stored_account)
