@@ -24,6 +24,7 @@ from impl.config.cluster import NodeSettings
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.protocol.membership import Member, Membership
+from impl.storage import early
 from impl.storage.layout import MEMBERSHIP, replacement
 
 
@@ -211,4 +212,4 @@ def _read(directory: Path, disk: Disk) -> Membership | None:
         raise ConfigError(f"{directory / MEMBERSHIP}: cannot be read: {error.strerror}; check disks[].path") from None
     if xxhash.xxh3_64_digest(content[CHECKSUM_BYTES:]) != content[:CHECKSUM_BYTES]:
         raise ConfigError(f"{directory / MEMBERSHIP}: is corrupt; {replacement(directory)}")
-    return wire.decode_membership(content[CHECKSUM_BYTES:])
+    return wire.decode_membership(early.membership(content[CHECKSUM_BYTES:]))

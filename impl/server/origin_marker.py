@@ -25,6 +25,8 @@ NEEDED_START: Final = SYSTEM_START + "needs-origin/"
 The origin's id follows the prefix.
 """
 WAIT_S_MAX: Final = 300
+_UNNAMED: Final = b"This node was told to evict or to import, so some bodies may be in the archive only.\n"
+"""The marker of the early formats, which does not name its origin. A start replaces it with one that does."""
 
 
 class OriginMarker(Job):
@@ -60,7 +62,7 @@ class OriginMarker(Job):
 
     def _names_another(self, file: Path) -> bool:
         try:
-            return file.read_bytes() != self._content
+            return file.read_bytes() not in (self._content, _UNNAMED)
         except OSError:
             return False
 
@@ -102,5 +104,5 @@ class OriginMarker(Job):
     def _mark(self) -> None:
         for file in self._files:
             with suppress(OSError):
-                if not file.exists():
+                if not file.exists() or file.read_bytes() == _UNNAMED:
                     RealDisk().write_durably(file, [self._content])

@@ -74,6 +74,7 @@ from impl.origin.connections import Origins
 from impl.origin.environment import OriginEnvironment
 from impl.origin.exclusive.backfill import Backfill
 from impl.origin.exclusive.import_pass import ImportPass
+from impl.origin.exclusive.on_demand import OnDemandHeads
 from impl.origin.exclusive.store import OriginStore
 from impl.origin.exclusive.tiering import Tiering
 from impl.origin.exclusive.transfer.transferrer import Transferrer
@@ -264,6 +265,7 @@ class Server(Collector):
             tiering.discovery.job(services.buckets.adopt),
             self.import_pass,
             Backfill(context, tiering, requests.reader),
+            OnDemandHeads(context, tiering, requests.reader),
         )
         markers = environment.share_marker(origins), environment.record_keys(context, keys)
         self.jobs = JobGroup(runtime, log_tier, *imports, *markers, self.takeover, environment.host)

@@ -25,7 +25,7 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 import structlog
 
-from impl.base.errors import AmberioError, InternalError, NothingWritten
+from impl.base.errors import AmberioError, ConfigError, InternalError, NothingWritten
 from impl.base.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.protocol.upgrade import OLDEST
@@ -199,6 +199,10 @@ class CorruptRows(Exception):
     def __init__(self, rows: Sequence[CorruptRow]) -> None:
         super().__init__(f"{len(rows)} rows are corrupt, among them that of {rows[0].path!r}")
         self.rows = tuple(rows)
+
+
+class UnsupportedFormat(ConfigError):
+    """A database has a format that this start must not open. The node stops, because the disk has not failed."""
 
 
 class FilesRemoved(InternalError):

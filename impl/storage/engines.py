@@ -10,25 +10,34 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from impl.base.environment import Disk
-from impl.base.errors import ConfigError
+from impl.base.environment import Disk, RealDisk
+from impl.base.errors import AmberioError, ConfigError
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.storage.engine import Engine
+from impl.config.tiers import ArchiveSettings
+from impl.storage.early import NO_ARCHIVE
+from impl.storage.engine import Engine, UnsupportedFormat
 from impl.storage.files import FilesBackend
+from impl.storage.keyvalue import engine as keyvalue
 from impl.storage.keyvalue.engine import KeyValueEngine
-from impl.storage.layout import DATABASE
+from impl.storage.keyvalue.records import BadRecord
+from impl.storage.layout import DATABASE, MIRRORS
 from impl.storage.memory import MemoryEngine, MemoryQuota
+from impl.storage.sqlite import database
 from impl.storage.sqlite.engine import Sqlite
 
 
 @dataclass(frozen=True)
 class EngineOptions:
-    """The options for opening an engine. `budget` limits the data that it stores in memory instead of on disk."""
+    """The options for opening an engine. `budget` limits the data that it stores in memory instead of on disk.
+
+    `archive` is the section of the configuration that the conversion of an early format needs (early.py).
+    """
 
     disk: Disk
     budget: MemoryQuota
     may_migrate: bool = True
     advanced: AdvancedSettings = ADVANCED_DEFAULTS
+    archive: ArchiveSettings = NO_ARCHIVE
 
 
 @dataclass(frozen=True)
@@ -38,31 +47,48 @@ class EngineType:
     Attributes:
         place: The name of the engine's file or directory within a data directory.
         open: Opens the engine, given the full path of `place`.
+        check: Raises UnsupportedFormat if `place`, on the real file system, has an unknown format. Writes nothing.
         suffixes: The suffixes that turn `place` into the names of companion files, such as "-wal".
         is_durable: False if the engine is empty after each start. The parts of bodies are then kept in memory too.
     """
 
     place: str
     open: Callable[[Path, EngineOptions], Engine]
+    check: Callable[[Path], None] = lambda place: None
     suffixes: tuple[str, ...] = ()
     is_durable: bool = True
 
 
 def _sqlite(file: Path, opening: EngineOptions) -> Engine:
     disk = opening.disk
-    return Sqlite(file, vfs=disk.vfs, log_pages_max=disk.log_pages_max, may_migrate=opening.may_migrate)
+    return Sqlite(
+        file, vfs=disk.vfs, log_pages_max=disk.log_pages_max, may_migrate=opening.may_migrate, archive=opening.archive
+    )
 
 
 def _files(directory: Path, opening: EngineOptions) -> Engine:
-    return KeyValueEngine(FilesBackend(directory, opening.disk, opening.advanced), may_migrate=opening.may_migrate)
+    return KeyValueEngine(
+        FilesBackend(directory, opening.disk, opening.advanced),
+        may_migrate=opening.may_migrate,
+        archive=opening.archive,
+    )
+
+
+def _check_files(directory: Path) -> None:
+    try:
+        keyvalue.check_format(FilesBackend(directory, RealDisk(), is_read_only=True))
+    except UnsupportedFormat:
+        raise
+    except (AmberioError, BadRecord):
+        pass  # Opening the engine reports it.
 
 
 ENGINES: Final[Mapping[str, EngineType]] = {
-    "sqlite": EngineType(DATABASE, _sqlite, suffixes=("-wal", "-shm")),
+    "sqlite": EngineType(DATABASE, _sqlite, database.check_format, suffixes=("-wal", "-shm")),
     "memory": EngineType(
         "incarnation", lambda file, opening: MemoryEngine(file, opening.disk, opening.budget), is_durable=False
     ),
-    "files": EngineType("files", _files),
+    "files": EngineType("files", _files, _check_files),
 }
 
 
@@ -82,6 +108,20 @@ def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
                 "the directory, and the node recovers from the other nodes (docs/internals/engines.md)"
             )
     return ENGINES[name].open(directory / ENGINES[name].place, opening)
+
+
+def check_formats(directory: Path) -> None:
+    """Raise UnsupportedFormat if any database in a data directory, even a mirror, has an unknown format.
+
+    Nothing is written. The other files of a data directory have no number of their own, so call this function before
+    reading or writing any of them.
+    """
+    mirrors: list[Path] = []
+    with suppress(OSError):
+        mirrors = sorted((directory / MIRRORS).iterdir())
+    for each in (directory, *mirrors):
+        for kind in ENGINES.values():
+            kind.check(each / kind.place)
 
 
 def quarantine(name: str, directory: Path, why: str, disk: Disk) -> Path:

@@ -79,7 +79,7 @@ def key_of(name: str) -> str | None:
 class FilesBackend:
     """A `KeyValueBackend` that stores each value in a file, and uses a journal to make commits atomic.
 
-    The constructor replays the journal.
+    The constructor replays the journal. If `is_read_only` is true, it does so only in memory, and writes nothing.
 
     Raises:
         Damaged: The journal or the checkpoint file is corrupt or incomplete.
@@ -87,7 +87,9 @@ class FilesBackend:
         DiskFull: There is no space to initialise a new directory.
     """
 
-    def __init__(self, directory: Path, disk: Disk, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> None:
+    def __init__(
+        self, directory: Path, disk: Disk, advanced: AdvancedSettings = ADVANCED_DEFAULTS, *, is_read_only: bool = False
+    ) -> None:
         self._advanced = advanced
         self.place = directory
         self._disk = disk
@@ -97,7 +99,7 @@ class FilesBackend:
         self._journal_bytes = 0
         self._last = self._checkpointed = 0
         try:
-            self._recover()
+            self._recover(is_read_only)
         except BadRecord as error:
             raise Damaged(f"{directory}: is damaged: {error}; {replacement(directory.parent)}") from None
         except (OSError, InternalError) as error:
@@ -179,7 +181,7 @@ class FilesBackend:
         while len(directory.relative_to(self._records).parts) > 1 and self._disk.remove_if_empty(directory):
             directory = directory.parent
 
-    def _recover(self) -> None:
+    def _recover(self, is_read_only: bool) -> None:
         """Replay the journal and make a checkpoint, because the files of a killed process may not be durable yet."""
         disk = self._disk
         with suppress(FileNotFoundError):
@@ -188,12 +190,14 @@ class FilesBackend:
         names = disk.names_below(self.place)
         if names and CHECKPOINT not in names and not all(name.endswith(".tmp") for name in names):
             raise BadRecord(f"{CHECKPOINT} is missing")
-        for name in names:
-            if name.endswith(".tmp"):
-                disk.remove(self.place / name)
         for name in disk.names(self._journal):
             if name.isascii() and name.isdigit() and int(name) > self._checkpointed:  # a power cut brings back others
                 self._redo(name)
+        if is_read_only:
+            return
+        for name in names:
+            if name.endswith(".tmp"):
+                disk.remove(self.place / name)
         try:
             self._checkpoint()
         except DiskFull:

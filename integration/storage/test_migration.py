@@ -9,11 +9,13 @@ from pathlib import Path
 import apsw
 import pytest
 
+from impl.base.environment import RealDisk
 from impl.base.errors import AmberioError, DiskFull
-from impl.storage.sqlite import database, migrate
-from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_rows
+from impl.storage.layout import AGREED_SETTINGS, DISK_TABLE, NEEDS_ORIGIN, SLOTS
+from impl.storage.sqlite import convert, database, migrate
+from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_row, old_rows
 from impl.storage.tests.rig import view_of
-from integration.support.cluster import Nodes, running
+from integration.support.cluster import Nodes, running, wait_until
 from tracegen.amberio.cluster.sim.vfs import SimDisk
 
 pytestmark = pytest.mark.gate
@@ -22,12 +24,15 @@ LARGE = bytes(range(256)) * 40_000
 
 
 def downgrade(file: Path) -> None:
-    """Remove the summaries from a database, and add the table that a later format drops."""
+    """Give a database the names of format 11, and the node the files of that time."""
+    (file.parent / DISK_TABLE).unlink(missing_ok=True)
     connection = apsw.Connection(str(file))
     connection.execute(
-        "DROP INDEX objects; ALTER TABLE registers DROP summary; ALTER TABLE registers DROP summary_checksum;"
-        "CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion = 0;"
-        "CREATE TABLE imported (path)"
+        "ALTER TABLE registers RENAME is_finalized TO is_settled; ALTER TABLE disk_generations RENAME TO lives;"
+        "ALTER TABLE registers RENAME quarantined TO set_aside;"
+        "UPDATE node SET key = 'life' WHERE key = 'disk_generation';"
+        "UPDATE node SET key = 'is_settled' WHERE key = 'is_finalized';"
+        "UPDATE node SET key = substr(key, 6) WHERE key LIKE 'watermark%'"
     )
     connection.pragma("user_version", OLD)
     connection.close()
@@ -57,13 +62,35 @@ def test_nodes_start_on_the_data_of_an_older_version_unless_migration_is_disable
             assert nodes.log(name).count('"migrated the data"') == 1
 
 
+@pytest.mark.parametrize("mode", ["write_through", "none"])
+def test_an_evicted_body_is_read_from_the_archive_after_a_conversion(tmp_path: Path, mode: str) -> None:
+    archive = {"archive_type": "directory", "directory": {"path": "$ROOT/archive"}}
+    with running(Nodes(tmp_path, 1, more={"archive": archive})) as nodes:
+        assert nodes.put("n1", "evicted", LARGE).status == 201
+        assert nodes.stop("n1") == 0
+        disk = nodes.disk("n1")
+        with contextlib.closing(database.open_database(disk / "registers.db")) as connection:
+            shipped = view_of(connection).read_all(["evicted"])["evicted"]
+        for name in ("registers.db", DISK_TABLE, AGREED_SETTINGS, SLOTS):
+            RealDisk().remove_all(disk / name)
+        make_old(disk / "registers.db", [old_row("evicted", shipped)])
+        marker = b"This node was told to evict or to import, so some bodies may be in the archive only.\n"
+        (disk / NEEDS_ORIGIN).write_bytes(marker)
+
+        nodes.more = {"archive": archive | {"mode": mode}}
+        nodes.start()
+        wait_until(lambda: nodes.get("n1", "evicted").body == LARGE, "the body is not read from the archive")
+        assert (disk / NEEDS_ORIGIN).read_bytes().startswith(b"Some bodies of this node may be in archive-")
+
+
+@pytest.mark.parametrize("number", convert.FORMATS)
 @pytest.mark.parametrize("seed", range(20))
-def test_a_simulated_disk_is_migrated_through_kills_and_power_cuts(tmp_path: Path, seed: int) -> None:
+def test_a_simulated_disk_is_migrated_through_kills_and_power_cuts(tmp_path: Path, seed: int, number: int) -> None:
     draw = random.Random(seed)
     disk = SimDisk(f"migration-{seed}", draw)
     file = tmp_path / "registers.db"
     try:
-        make_old(file, old_rows(), is_log_left=seed % 2 == 0, vfs=disk.vfs)
+        make_old(file, old_rows(number), number=number, is_log_left=seed % 2 == 0, vfs=disk.vfs)
         for writes in (draw.randrange(40), draw.randrange(40)):
             disk.break_off_after(writes)
             with contextlib.suppress(AmberioError):  # a killed node may find that its own writes are missing

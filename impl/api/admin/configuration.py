@@ -32,6 +32,7 @@ from impl.services.buckets.service import write_bucket
 from impl.services.registers import live_head, walk, whole_body
 from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores
+from impl.storage import early
 
 TRIES_MAX: Final = 8
 STARTS: Final = (accounts.START, limits.REGISTER, KEYS_START, BUCKETS_START)
@@ -238,7 +239,7 @@ def _loses_protection(found: buckets.Bucket, wanted: buckets.Bucket) -> bool:
 def _bucket_in(path: str, saved: Saved) -> buckets.Bucket:
     head = Head(0, False, "", len(saved.body), "", 0, saved.body, (), (), saved.attributes)
     try:
-        return buckets.of_head(path.removeprefix(BUCKETS_START), head)
+        return buckets.of_head(path.removeprefix(BUCKETS_START), early.bucket_head(head))
     except (KeyError, ValueError, msgspec.DecodeError) as error:
         raise InvalidArgument(f"{path[:100]!r} is damaged in the backup: {error!r}; nothing was restored") from None
 

@@ -10,6 +10,7 @@ import msgspec
 
 from impl.base.model import BUCKETS_START, SYSTEM_START, Head, PartRef
 from impl.components.logtier.hot.engine import LogRow
+from impl.storage import early
 
 PARTS_START: Final = SYSTEM_START + "x/"
 RANGES: Final = (("", PARTS_START), (SYSTEM_START + "x0", None))
@@ -28,7 +29,10 @@ def encode(head: Head) -> bytes:
 
 def head_in(row: LogRow | None) -> Head | None:
     """Decode the head (object metadata) that the row of a path holds, or return None if `row` is None."""
-    return None if row is None else _decoder.decode(row.value)
+    if row is None:
+        return None
+    head = _decoder.decode(row.value)
+    return early.bucket_head(head) if row.key.startswith(BUCKETS_START) else head
 
 
 def parts_of(head: Head | None) -> Iterator[PartRef]:

@@ -12,6 +12,7 @@ from impl.base.errors import AmberioError, ConfigError, InternalError
 from impl.config.cluster import NodeSettings
 from impl.protocol.disks import DiskRecord, DiskTable, with_replacement
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
+from impl.storage.engine import UnsupportedFormat
 from impl.storage.multidisk.databases import Databases
 from impl.storage.multidisk.directories import DataDirectory, Directories
 from impl.storage.multidisk.discovery import NO_MEMBER, FoundDisks, read_label
@@ -86,7 +87,7 @@ def open_by_table(
         undo: The stack to which the closing of each database is added.
 
     Raises:
-        ConfigError: No disk can be used, or a directory holds foreign data.
+        ConfigError: No disk can be used, a directory holds foreign data, or a database has an unsupported format.
         DiskFull: There is no space to update the table or a database.
     """
     directories.complete()
@@ -96,6 +97,8 @@ def open_by_table(
         own = directories.by_number[record.number]
         try:
             disk = _open(record, directories, databases, options, open_alone)
+        except UnsupportedFormat:
+            raise
         except (ConfigError, InternalError) as error:
             errors.append(error)
             disk = None

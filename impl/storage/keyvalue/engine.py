@@ -6,19 +6,22 @@ from contextlib import suppress
 
 import msgspec
 
-from impl.base.errors import ConfigError, Damaged, DiskFull, InternalError
+from impl.base.errors import Damaged, DiskFull, InternalError
 from impl.base.model import Ballot, Register
+from impl.config.tiers import ArchiveSettings
 from impl.protocol.upgrade import NEWEST, OLDEST, VERSIONS
-from impl.storage.engine import Batch, DiskState, Put
+from impl.storage.early import NO_ARCHIVE
+from impl.storage.engine import Batch, DiskState, Put, UnsupportedFormat
 from impl.storage.keyvalue import records
 from impl.storage.keyvalue.backend import Changes, KeyValueBackend
+from impl.storage.keyvalue.convert import convert
 from impl.storage.keyvalue.index import LOST, IndexEntry, entry_of
 from impl.storage.keyvalue.records import (
     DIGEST,
+    EARLY_FORMAT,
     EVENTS,
     FLOORS,
     NODE,
-    OLDEST_FORMAT,
     REGISTERS,
     BadRecord,
     Digest,
@@ -31,22 +34,53 @@ from impl.storage.layout import replacement
 from impl.storage.listing import deletion_of, without_body
 
 
+class _Numbered(msgspec.Struct, frozen=True):
+    """The one field that the digest has in every format."""
+
+    format: int
+
+
+def check_format(backend: KeyValueBackend, may_migrate: bool = True) -> int:
+    """Return the format of a backend's records, or 0 if it has no digest. Nothing is written.
+
+    Raises:
+        UnsupportedFormat: The format is unknown, or is an older one while `may_migrate` is false.
+        BadRecord: The digest is corrupt.
+    """
+    if (digest := backend.get(DIGEST)) is None:
+        return 0
+    seen, needed = records.unpack(DIGEST, digest, _Numbered)[0].format, VERSIONS[OLDEST].keyvalue_format
+    if not EARLY_FORMAT <= seen <= (newest := VERSIONS[NEWEST].keyvalue_format):
+        raise UnsupportedFormat(
+            f"{backend.place}: has format {seen}, this version reads formats {EARLY_FORMAT} to {newest}; "
+            "nothing was changed; start the version that wrote it"
+        )
+    if seen < needed and not may_migrate:
+        raise UnsupportedFormat(
+            f"{backend.place}: has format {seen}, this version needs {needed}; start it without --no-migrate to "
+            "migrate the data, or start the version that wrote it"
+        )
+    return seen
+
+
 class KeyValueEngine(KeyValueView):
     """A storage engine that keeps checksummed records in a key-value backend, and their indexes in memory.
 
-    The constructor reads and verifies every record, and closes the backend if that fails. Records of an older format
-    need no conversion: the first commit raises the format's number, and earlier releases then refuse them.
+    The constructor reads and verifies every record, and closes the backend if that fails. Records of the early format
+    are converted first, which needs `archive`, the section of the configuration with which they were written.
 
     Raises:
         Damaged: A record is missing or was rolled back, or a record other than a register is corrupt.
-        ConfigError: The records have an unsupported format, or an older one while `may_migrate` is false.
+        UnsupportedFormat: The records have an unknown format, or an older one while `may_migrate` is false.
         InternalError: The disk failed.
     """
 
     has_snapshots = False
     needs_structure_check = True
 
-    def __init__(self, backend: KeyValueBackend, *, may_migrate: bool = True) -> None:
+    def __init__(
+        self, backend: KeyValueBackend, *, may_migrate: bool = True, archive: ArchiveSettings = NO_ARCHIVE
+    ) -> None:
         super().__init__(KeyValueContents(backend))
         self.place = backend.place
         self._backend = backend
@@ -54,7 +88,9 @@ class KeyValueEngine(KeyValueView):
         self._digest = Digest(VERSIONS[OLDEST].keyvalue_format, 0, 0)
         self._failure: InternalError | None = None
         try:
-            self._read_everything(may_migrate)
+            if check_format(backend, may_migrate):
+                convert(backend, archive)
+            self._read_everything()
         except BaseException as error:
             backend.close()
             if isinstance(error, BadRecord):
@@ -223,21 +259,12 @@ class KeyValueEngine(KeyValueView):
         contents.events = [last for last in contents.events if last > batch.prune]
         contents.events += [number for number, _ in batch.events[-1:]]
 
-    def _read_everything(self, may_migrate: bool) -> None:
+    def _read_everything(self) -> None:
         """Build the indexes, and verify all records against the digest. Raises BadRecord on a mismatch."""
         keys = sorted(self._backend.all_keys())
         if not keys:
             return
         recorded, _ = records.unpack(DIGEST, self._backend.get(DIGEST), Digest)
-        if not OLDEST_FORMAT <= recorded.format <= (newest := VERSIONS[NEWEST].keyvalue_format):
-            raise ConfigError(
-                f"{self.place}: has format {recorded.format}, not {newest}; use the version that wrote it"
-            )
-        if recorded.format < (needed := VERSIONS[OLDEST].keyvalue_format) and not may_migrate:
-            raise ConfigError(
-                f"{self.place}: has format {recorded.format}, this version needs {needed}; start it without "
-                "--no-migrate to migrate the data, or start the version that wrote it"
-            )
         checksums, floors = self._contents.checksums, dict[int, Register]()
         hashes = values = 0
         for key in keys:

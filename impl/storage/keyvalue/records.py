@@ -13,6 +13,7 @@ Each value consists of:
 | `floors/<slot>` | a register |
 | `events/<number>` | the number of the commit's last event, as in the key |
 | `digest` | `Digest` |
+| `conversion` | the progress of an unfinished conversion (convert.py) |
 """
 
 import operator
@@ -27,10 +28,10 @@ import xxhash
 from impl.base.model import Register
 from impl.storage.disk_labels import DiskEntry
 
-OLDEST_FORMAT: Final = 2
-"""The oldest record format that this release can read.
+EARLY_FORMAT: Final = 1
+"""The format whose records must be converted (convert.py).
 
-Later formats only add to it, so the first commit raises the number without a conversion (impl/protocol/upgrade.py).
+Later formats only add to each other, so the first commit raises their number (impl/protocol/upgrade.py).
 """
 REGISTERS: Final = "registers/"
 NODE: Final = "node"

@@ -6,7 +6,7 @@ from impl.base.errors import ConfigError, Damaged, InternalError
 from impl.config.settings import Settings
 from impl.protocol.disks import DiskRecord
 from impl.storage import engines
-from impl.storage.engine import DISK_GENERATION, Engine
+from impl.storage.engine import DISK_GENERATION, Engine, UnsupportedFormat
 from impl.storage.layout import MIRRORS
 from impl.storage.memory import MemoryQuota
 from impl.storage.multidisk.directories import DataDirectory, Directories
@@ -24,6 +24,7 @@ class Databases:
     def __init__(self, settings: Settings, budget: MemoryQuota, may_migrate: bool) -> None:
         self._engine = settings.storage.engine
         self._advanced = settings.advanced
+        self._archive = settings.archive
         self._budget = budget
         self._may_migrate = may_migrate
         self.kind = engines.ENGINES[self._engine]
@@ -37,13 +38,14 @@ class Databases:
 
         Raises Damaged, ConfigError or DiskFull, as `engines.open_engine` does.
         """
-        options = engines.EngineOptions(directory.disk, self._budget, self._may_migrate, self._advanced)
+        options = engines.EngineOptions(directory.disk, self._budget, self._may_migrate, self._advanced, self._archive)
         return engines.open_engine(self._engine, directory.of_database(number), options)
 
     def open_copies(self, record: DiskRecord, directories: Directories) -> dict[DataDirectory, Engine]:
         """Open the copies of a disk's database that its record in the disk table lists, and return them by directory.
 
         Copies that are missing, empty or damaged are omitted. An unusable directory is also taken out of service.
+        Raises UnsupportedFormat if a copy has such a format.
         """
         opened = {}
         for directory in (directories.by_number[number] for number in record.copies):
@@ -55,6 +57,10 @@ class Databases:
                         opened[directory], engine = engine, None
             except (Damaged, InternalError):
                 pass  # it is made again from the others
+            except UnsupportedFormat:
+                for each in opened.values():
+                    each.abandon()
+                raise
             except ConfigError as error:
                 directories.fail(directory, str(error))
             if engine is not None:

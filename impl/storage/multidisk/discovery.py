@@ -16,6 +16,7 @@ from impl.base.environment import Disk, RealDisk
 from impl.base.errors import ConfigError
 from impl.config.cluster import DiskSettings, NodeSettings
 from impl.protocol.disks import DiskRecord, DiskTable, newest, was_used_apart
+from impl.storage.engines import check_formats
 from impl.storage.layout import DISK_TABLE
 
 NO_MEMBER: Final = 0
@@ -64,11 +65,16 @@ def read_label(directory: Path, disk: Disk) -> Label | None:
 def with_disks_in_use(node: NodeSettings) -> NodeSettings:
     """Return a node's settings with the configured disks replaced by the usable disks of its disk table.
 
-    The settings are unchanged if there is no table. Raises ConfigError in the same cases as `find_disks`.
+    The settings are unchanged if there is no table. Raises ConfigError in the same cases as `find_disks`, and if a
+    database on any of the disks has an unknown format.
     """
+    for disk in node.disks:  # before the labels are read, whose format is that of the databases
+        check_formats(disk.path)
     found = find_disks(node, lambda _: RealDisk())
     if found.table is None:
         return node
+    for path in set(found.usable.values()).difference(disk.path.absolute() for disk in node.disks):
+        check_formats(path)
     disks = tuple(DiskSettings(path, found.table.disk(number).weight) for number, path in found.usable.items())
     return msgspec.structs.replace(node, disks=disks)
 

@@ -18,13 +18,16 @@ import msgspec
 
 from impl.base.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
 from impl.base.model import NO_BALLOT, Ballot, Register, vacant
+from impl.config.tiers import ArchiveSettings
 from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import DiskEntry
+from impl.storage.early import NO_ARCHIVE
 from impl.storage.engine import Batch, CorruptPages, DiskState
 from impl.storage.layout import replacement
 from impl.storage.listing import TOMBSTONE
 from impl.storage.sqlite import log_end, pages
-from impl.storage.sqlite.migrate import FORMAT, format_of, migrate, upgrade, version_of
+from impl.storage.sqlite.convert import UNCHECKED
+from impl.storage.sqlite.migrate import FORMAT, format_of, migrate, require_known, upgrade, version_of
 from impl.storage.sqlite.rows import (
     AGREED,
     FRESH,
@@ -55,6 +58,7 @@ def open_database(
     vfs: str | None = None,
     is_fsynced: bool = True,
     may_migrate: bool = True,
+    archive: ArchiveSettings = NO_ARCHIVE,
 ) -> apsw.Connection:
     """Open a register database in WAL mode, creating or migrating it unless `read_only` is true.
 
@@ -66,6 +70,7 @@ def open_database(
             shared memory, so it allows only one connection.
         is_fsynced: Whether commits are synced to disk.
         may_migrate: Whether a database in an older format is migrated instead of refused.
+        archive: The section `archive` of the configuration, which the conversion of an early format needs.
 
     Raises:
         ConfigError: The file is inaccessible, belongs to another program, or has an unsupported format.
@@ -94,7 +99,7 @@ def open_database(
             connection.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
             connection.pragma("auto_vacuum", "incremental")
         else:
-            if connection.reserve_bytes() != pages.CHECKSUM_BYTES:
+            if connection.reserve_bytes() != (0 if seen == UNCHECKED else pages.CHECKSUM_BYTES):
                 raise apsw.CorruptError("its header is corrupt")  # which also records whether pages have checksums
             taken, _ = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
             if is_fsynced and log_end.is_corrupt(found_log, vfs, taken):
@@ -102,7 +107,7 @@ def open_database(
         connection.pragma("journal_mode", "wal")
         connection.pragma("synchronous", "full" if is_fsynced else "off")
         connection.pragma("wal_autocheckpoint", 0)
-        migrate(connection, file, seen, vfs)
+        migrate(connection, file, seen, vfs, archive)
         if 0 < seen < FORMAT:
             cut_log(connection)  # which has all of the data now, and would keep its size
     except apsw.Error as error:
@@ -112,6 +117,22 @@ def open_database(
         abandon(connection)
         raise
     return connection
+
+
+def check_format(file: Path) -> None:
+    """Raise UnsupportedFormat if a database on the real file system has an unknown format. Nothing is changed.
+
+    A file that is missing or unreadable passes, because opening the database reports that.
+    """
+    # Without `immutable`, SQLite would create a log. With it, SQLite would ignore a number that is only in the log.
+    with contextlib.suppress(apsw.Error, OSError):
+        uri = f"{file.absolute().as_uri()}?immutable={int(not Path(f'{file}-wal').exists())}"
+        connection = apsw.Connection(uri, flags=apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI)
+        try:
+            connection.execute("SELECT count(*) FROM sqlite_master").fetchall()  # verifies the page with the number
+            require_known(int(connection.pragma("user_version")), file)
+        finally:
+            abandon(connection)
 
 
 def abandon(connection: apsw.Connection) -> None:

@@ -9,6 +9,8 @@ import apsw
 
 from impl.base.errors import ConfigError
 from impl.base.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
+from impl.config.tiers import ArchiveSettings
+from impl.storage.early import NO_ARCHIVE
 from impl.storage.engine import (
     Batch,
     CorruptRow,
@@ -226,12 +228,19 @@ class Sqlite(SqliteView):
         vfs: The disk's SQLite VFS (impl/base/environment.py), or None for the real file system.
         log_pages_max: The number of log pages that triggers a checkpoint, or None for the default.
         may_migrate: Whether a database in an older format is migrated instead of refused.
+        archive: The section `archive` of the configuration, which the conversion of an early format needs.
     """
 
     def __init__(
-        self, file: Path, *, vfs: str | None = None, log_pages_max: int | None = None, may_migrate: bool = True
+        self,
+        file: Path,
+        *,
+        vfs: str | None = None,
+        log_pages_max: int | None = None,
+        may_migrate: bool = True,
+        archive: ArchiveSettings = NO_ARCHIVE,
     ) -> None:
-        connection = database.open_database(file, vfs=vfs, may_migrate=may_migrate)
+        connection = database.open_database(file, vfs=vfs, may_migrate=may_migrate, archive=archive)
         files = (file, Path(f"{file}-wal")) if vfs is None else ()
         super().__init__(connection, {each: _inode(each) for each in files})
         self.place = file

@@ -2,8 +2,8 @@
 
 Formats are numbered; `user_version` records which one a file has. STEPS[n] migrates to format n from the one before,
 and a new database goes through all steps, so its schema is identical to that of a migrated one. To change the schema,
-add a step; never edit one that was released. Numbers below OLDEST_FORMAT belong to development versions, and are
-refused.
+add a step; never edit one that was released. The early formats 4 and 11 are converted directly (convert.py). No
+release wrote any other format below the first step, so those are refused.
 
 A start migrates to FORMAT, that of the oldest cluster version which this release supports (impl/protocol/upgrade.py).
 If the release supports a later version too, ONLINE_STEPS lead on from there when the upgrade is finalized. They run in
@@ -18,26 +18,23 @@ forgotten promises. After that, treat the node as one that has lost its disk.
 import os
 import shutil
 from collections.abc import Callable, Mapping
-from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import apsw
 import structlog
 
 from impl.base.errors import ConfigError, DiskFull
+from impl.config.tiers import ArchiveSettings
 from impl.protocol.upgrade import VERSIONS
-from impl.storage.engine import CorruptRows
-from impl.storage.sqlite import pages, repair, rows
+from impl.storage.early import NO_ARCHIVE
+from impl.storage.engine import UnsupportedFormat
+from impl.storage.sqlite import convert, pages, repair
 from impl.storage.sqlite.pages import transaction
 
 _TABLES: Final = """
 CREATE TABLE node (key TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE events (number INTEGER PRIMARY KEY, events BLOB NOT NULL); -- number: that of the group's last event
-CREATE TABLE imported (
-    path TEXT NOT NULL, etag TEXT NOT NULL, part INTEGER NOT NULL, digest TEXT NOT NULL,
-    PRIMARY KEY (path, etag, part)
-) WITHOUT ROWID;
 CREATE TABLE disks (
     disk INTEGER PRIMARY KEY, node TEXT NOT NULL, weight REAL NOT NULL, disk_generation INTEGER NOT NULL
 );
@@ -58,8 +55,8 @@ CREATE TABLE registers (
     archived INTEGER NOT NULL, is_finalized INTEGER NOT NULL,
     unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
     quarantined BLOB, deletion INTEGER NOT NULL,
-    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB{added},
-    head BLOB, body BLOB
+    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB,
+    summary BLOB, summary_checksum BLOB, head BLOB, body BLOB
 );
 CREATE INDEX unshipped ON registers (unshipped_since_ms, path, slot, unshipped_bytes)
     WHERE unshipped_since_ms IS NOT NULL;
@@ -68,45 +65,13 @@ CREATE INDEX quarantined ON registers (path) WHERE quarantined IS NOT NULL;
 CREATE INDEX markers ON registers (path, deletion) WHERE deletion IN (2, 4);
 CREATE INDEX agreed ON registers (path, deletion) WHERE deletion IN (3, 4);
 CREATE INDEX fresh_deletions ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion IN (1, 2);
-CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node{indexed}) WHERE deletion = 0;
+CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node, summary, summary_checksum)
+    WHERE deletion = 0;
 """
 
 
 def _create(connection: apsw.Connection) -> None:
-    connection.execute(_TABLES + _REGISTERS.format(added="", indexed=""))
-
-
-def _add_summaries(connection: apsw.Connection) -> None:
-    """Add object summaries to the rows and the index `objects`, so that a listing reads only the index.
-
-    Corrupt rows get no summary.
-    """
-
-    @lru_cache(maxsize=1)  # called twice for each row
-    def columns_of(*row: Any) -> tuple[bytes | None, bytes | None]:
-        try:
-            return rows.summary_columns(*rows.unbodied(row, with_older=False))
-        except CorruptRows:
-            return None, None
-
-    connection.create_scalar_function("summary_of", lambda *row: columns_of(*row)[0], deterministic=True)
-    connection.create_scalar_function("summary_checksum_of", lambda *row: columns_of(*row)[1], deterministic=True)
-    for (name,) in connection.execute("SELECT name FROM pragma_index_list('registers') WHERE origin = 'c'").fetchall():
-        connection.execute(f"DROP INDEX {name}")
-    connection.execute("ALTER TABLE registers RENAME TO old_registers")
-    # indexes before the rows: after them, SQLite would sort each in memory
-    connection.execute(
-        _REGISTERS.format(added=", summary BLOB, summary_checksum BLOB", indexed=", summary, summary_checksum")
-    )
-    *before, _, _ = (name for _, name, *_ in connection.execute("PRAGMA table_info(old_registers)"))
-    added = f"summary_of({rows.WITHOUT_BODY}), summary_checksum_of({rows.WITHOUT_BODY})"
-    connection.execute(f"INSERT INTO registers SELECT {', '.join(before)}, {added}, head, body FROM old_registers")
-    connection.execute("DROP TABLE old_registers")
-
-
-def _drop_imported(connection: apsw.Connection) -> None:
-    """Drop the table `imported`, which is unused because imported bodies are kept in the page cache."""
-    connection.execute("DROP TABLE imported")
+    connection.execute(_TABLES + _REGISTERS)
 
 
 def _lock_out(connection: apsw.Connection) -> None:
@@ -114,10 +79,7 @@ def _lock_out(connection: apsw.Connection) -> None:
 
 
 STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
-    12: _create,
-    13: _add_summaries,
-    14: _drop_imported,
-    15: _lock_out,  # heads may have an index of their versions
+    15: _create,
     16: _lock_out,  # cluster version 2
     17: _lock_out,  # cluster version 3
 }
@@ -127,7 +89,6 @@ Each step runs within the caller's transaction.
 """
 ONLINE_STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {}
 """The steps to the formats after `FORMAT`, which run when an upgrade is finalized."""
-OLDEST_FORMAT: Final = min(STEPS)
 FORMAT: Final = max(STEPS)
 """The format of a new database, and of one that a start has migrated."""
 COPIES: Final = 4
@@ -145,33 +106,41 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
     """Return the format number of a database, or 0 if it is new. Not even the journal mode is changed.
 
     Raises:
-        ConfigError: The format is unknown, or needs a migration and `may_migrate` is false, or the database belongs to
-            another program.
+        UnsupportedFormat: The format is unknown, or needs a migration and `may_migrate` is false.
+        ConfigError: The database belongs to another program.
         apsw.Error: The database cannot be read.
     """
     seen = int(connection.pragma("user_version"))
-    newest = max(ONLINE_STEPS, default=FORMAT)
-    if seen and not OLDEST_FORMAT <= seen <= newest:
-        raise ConfigError(
-            f"{file}: has format {seen}, this version reads formats {OLDEST_FORMAT} to {newest}; "
-            "nothing was changed; start the version that wrote it"
-        )
+    require_known(seen, file)
     if seen == 0:
         for (name,) in connection.execute("SELECT name FROM sqlite_master LIMIT 1"):
             raise ConfigError(f"{file}: is not an Amberio database: it has {name!r}; check disks[].path")
     elif seen < FORMAT and not may_migrate:
-        raise ConfigError(
+        raise UnsupportedFormat(
             f"{file}: has format {seen}, this version needs {FORMAT}; start it without --no-migrate to migrate the "
             "data, or start the version that wrote it"
         )
     return seen
 
 
-def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None = None) -> None:
+def require_known(seen: int, file: Path) -> None:
+    """Raise UnsupportedFormat unless this release can open a database with the format `seen`, or 0 for a new one."""
+    if seen not in (0, *convert.FORMATS, *STEPS, *ONLINE_STEPS):
+        newest = max(ONLINE_STEPS, default=FORMAT)
+        raise UnsupportedFormat(
+            f"{file}: has format {seen}, this version reads formats {', '.join(map(str, convert.FORMATS))} and "
+            f"{min(STEPS)} to {newest}; nothing was changed; start the version that wrote it"
+        )
+
+
+def migrate(
+    connection: apsw.Connection, file: Path, seen: int, vfs: str | None = None, archive: ArchiveSettings = NO_ARCHIVE
+) -> None:
     """Migrate a database from the format `seen` (0 if it is new) to `FORMAT`, after a backup if rows will change.
 
     Nothing happens if the database is up to date. No other connection may have it open. After DiskFull or ConfigError
-    the registers are unchanged, except that corrupt pages may have been repaired.
+    the registers are unchanged, except that corrupt pages may have been repaired. An early format needs `archive`, the
+    section of the configuration with which its objects were written.
 
     Raises:
         DiskFull: There is not enough space for the backup or the migration.
@@ -187,23 +156,27 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
         try:
             back_up(connection, backup, vfs)
         except apsw.Error as error:
-            if not pages.is_damage(error):
+            if not pages.is_damage(error) or seen == convert.UNCHECKED:
                 raise
             lost = repair.rebuild(connection, file, vfs, keep=True)
             log.error("pages are corrupt, and are repaired before the backup", file=str(file), lost_registers=len(lost))
             back_up(connection, backup, vfs)
-    connection.pragma("temp_store", "memory")  # some 25 bytes a row; the system's temporary directory may be tiny
+
+    def take_steps(database: apsw.Connection) -> None:
+        for step in steps:
+            step(database)
+        database.pragma("user_version", FORMAT)
+
     try:
-        with transaction(connection):
-            for step in steps:
-                step(connection)
-            connection.pragma("user_version", FORMAT)
+        if seen in convert.FORMATS:
+            convert.convert(connection, file, vfs, archive, take_steps)
+        else:
+            with transaction(connection):
+                take_steps(connection)
     except apsw.FullError:
         raise DiskFull(
             f"{connection.filename}: the disk is too full to write format {FORMAT}; free some space"
         ) from None
-    finally:
-        connection.pragma("temp_store", "default")
     if seen:
         log.info("migrated the data", file=str(file), format=FORMAT)
 

@@ -23,7 +23,7 @@ from impl.storage.sqlite.rows import UNKNOWN_SLOT, lost_row
 
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"
-"""The name of a table in older formats that was only a cache, so a rebuild may omit its unreadable rows."""
+"""The name of a table in the early formats that was only a cache, so a rebuild may omit its unreadable rows."""
 BY_ROWS: Final = "SELECT CAST(path AS BLOB) FROM registers NOT INDEXED"
 BY_INDEXES: Final = (
     "SELECT CAST(path AS BLOB) FROM registers INDEXED BY objects WHERE deletion = 0 UNION ALL "
@@ -50,7 +50,7 @@ def rebuild(
         apsw.Error: The rebuild failed, and the data is unchanged. FullError means a lack of space. An error that
             satisfies `pages.is_damage` means that the missing data cannot be identified.
     """
-    with _copy(connection, file, vfs) as copy:
+    with empty_copy(connection, file, vfs) as copy:
         schema = [
             (str(kind), str(name), str(sql))
             for kind, name, sql in connection.execute("SELECT type, name, sql FROM sqlite_master WHERE sql IS NOT NULL")
@@ -79,13 +79,13 @@ def kept(file: Path) -> Path:
 
 
 def check_other_tables(connection: apsw.Connection) -> None:
-    """Read every table except `registers` and `imported` in full, to detect corruption.
+    """Read every table except `registers` in full, to detect corruption.
 
     Raises:
         apsw.Error: A table is unreadable. These tables cannot be repaired, so the disk is lost.
     """
     for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
-        if name not in (REGISTERS, IMPORTED):
+        if name != REGISTERS:
             for _ in connection.execute(f"SELECT * FROM {name}"):
                 pass
 
@@ -100,7 +100,6 @@ class _Table:
         columns = [(column, kind) for _, column, kind, *_ in source.execute(f"PRAGMA table_info({name})")]
         read = ", ".join(f"CAST({column} AS BLOB)" if kind == "TEXT" else column for column, kind in columns)
         written = ", ".join("CAST(? AS TEXT)" if kind == "TEXT" else "?" for _, kind in columns)
-        self._width = len(columns)
         self._select = f"SELECT {read} FROM {name}"
         self._insert = f"INSERT INTO {name} VALUES ({written})"
 
@@ -119,7 +118,7 @@ class _Table:
                 if not pages.is_damage(error):
                     raise
                 name = path.decode()
-                row = lost_row(path, slot_of(name))[: self._width]  # older formats have fewer columns
+                row = lost_row(path, slot_of(name))
                 yield name
             self._copy.execute(self._insert, row)
 
@@ -143,7 +142,7 @@ def _take_over(table: _Table, slot_of: Callable[[str], int]) -> list[str]:
 
 
 @contextmanager
-def _copy(connection: apsw.Connection, file: Path, vfs: str | None) -> Iterator[apsw.Connection]:
+def empty_copy(connection: apsw.Connection, file: Path, vfs: str | None) -> Iterator[apsw.Connection]:
     """Return a context with an empty temporary database, beside `file` or, for a simulated disk, in memory."""
     beside = file.with_name(f"{file.name}.rebuilt")
     if vfs is None:

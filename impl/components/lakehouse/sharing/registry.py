@@ -30,7 +30,7 @@ class SharedTable(msgspec.Struct, frozen=True):
     who can replace the table cannot redirect the share.
 
     Attributes:
-        creation_id: The creation id of the bucket, followed by that of the table if it is an Iceberg table.
+        creation_id: The creation id of the bucket, followed by that of an Iceberg table that has one.
         iceberg: The table's name in the bucket's catalog, or an empty tuple for the Delta table at `location`.
         has_history: Whether recipients may read earlier versions and changes.
         key: The access key that shared the table. The table is read with that key's current rights.
@@ -191,7 +191,7 @@ class Registry:
         """
         warehouse = await self.warehouse(table.bucket, table.key, properties)
         files, metadata, creation_id = await source(warehouse, table.iceberg, table.location)
-        if (creation_id, files.directory) != (table.creation_id, table.location):
+        if (creation_id.split(), files.directory) != (table.creation_id.split(), table.location):
             raise Forbidden(f"{table.schema}.{table.name} was moved or replaced; the provider must share it again")
         return files, metadata
 

@@ -3,17 +3,22 @@
 import itertools
 import shutil
 from collections import namedtuple
+from contextlib import closing
 from pathlib import Path
 
 import apsw
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from impl.base.errors import ConfigError, DiskFull
-from impl.base.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register
-from impl.storage import listing
-from impl.storage.sqlite import database, migrate
+from impl.base.model import NO_BALLOT, NOTHING_AFTER, Applied, Ballot, Head, PartRef, Register, vacant
+from impl.config.tiers import ArchiveSettings, ModeRule
+from impl.storage import early, listing
+from impl.storage.disk_labels import DiskEntry
+from impl.storage.engine import CorruptRows, UnsupportedFormat
+from impl.storage.sqlite import convert, database, migrate, pages
 from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_row, old_rows
 from impl.storage.tests.power import PoweredDisk, Trouble
 from impl.storage.tests.rig import scan_of, view_of
@@ -28,6 +33,10 @@ def format_of(file: Path) -> int:
 
 def schema_of(connection: apsw.Connection) -> list[tuple[object, ...]]:
     return connection.execute("SELECT type, name, tbl_name, sql FROM sqlite_master ORDER BY name").fetchall()
+
+
+def assert_pages_have_checksums(file: Path) -> None:
+    assert file.read_bytes()[20] == pages.CHECKSUM_BYTES and pages.check_file(file, None, 0, 1000).is_right
 
 
 def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]) -> None:
@@ -46,32 +55,35 @@ def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]
     assert list(database.read_events(connection)) == [(1, b'{"event":"Accept"}'), (2, b'{"event":"Prepare"}')]
 
 
+@pytest.mark.parametrize("number", convert.FORMATS)
 @pytest.mark.parametrize("is_log_left", [False, True])
 def test_a_database_of_the_old_format_is_migrated_with_all_its_registers_and_a_whole_backup(
-    tmp_path: Path, is_log_left: bool
+    tmp_path: Path, is_log_left: bool, number: int
 ) -> None:
     """This test covers feature B7."""
     file = tmp_path / "registers.db"
-    make_old(file, old_rows(), is_log_left=is_log_left)
+    make_old(file, old_rows(number), number=number, is_log_left=is_log_left)
     connection = database.open_database(file)
     assert_all_there(connection, old_registers())
     assert connection.pragma("user_version") == migrate.FORMAT
     connection.close()
+    assert_pages_have_checksums(file)
 
     # the backup is one file, and nothing that its version would not take
-    backup = migrate.backup_of(file, OLD)
+    backup = migrate.backup_of(file, number)
     assert backup.read_bytes()[18:20] == b"\1\1", "its header says that there is no log"
     (tmp_path / "elsewhere").mkdir()
     alone = apsw.Connection(str(shutil.copy(backup, tmp_path / "elsewhere")), flags=apsw.SQLITE_OPEN_READONLY)
-    assert alone.pragma("integrity_check") == "ok" and alone.pragma("user_version") == OLD
+    assert alone.pragma("integrity_check") == "ok" and alone.pragma("user_version") == number
     assert is_as_it_was(alone)
-    assert "summary" not in str(schema_of(alone))
     alone.close()
 
 
 def is_as_it_was(backup: apsw.Connection) -> bool:
     """Return whether a backup has exactly the register rows of the old database."""
-    return list(backup.execute("SELECT * FROM registers ORDER BY path")) == sorted(old_rows())
+    return list(backup.execute("SELECT * FROM registers ORDER BY path")) == sorted(
+        old_rows(backup.pragma("user_version"))
+    )
 
 
 def test_a_new_database_has_exactly_the_schema_of_a_migrated_one(tmp_path: Path) -> None:
@@ -82,7 +94,7 @@ def test_a_new_database_has_exactly_the_schema_of_a_migrated_one(tmp_path: Path)
     assert not migrate.backup_of(tmp_path / "new.db", 0).exists()
 
 
-@pytest.mark.parametrize("number", [1, OLD - 1, migrate.FORMAT + 1])
+@pytest.mark.parametrize("number", [1, OLD - 1, OLD + 1, migrate.FORMAT + 1])
 def test_an_unknown_format_is_refused_and_not_taken_for_damaged(tmp_path: Path, number: int) -> None:
     """A node would quarantine a damaged database, and start without it."""
     make_old(file := tmp_path / "registers.db", old_rows())
@@ -92,7 +104,7 @@ def test_an_unknown_format_is_refused_and_not_taken_for_damaged(tmp_path: Path, 
     before = file.read_bytes()
     with pytest.raises(ConfigError, match=f"has format {number}, this version reads formats") as raised:
         database.open_database(file)
-    assert raised.type is ConfigError and file.read_bytes() == before
+    assert raised.type is UnsupportedFormat and file.read_bytes() == before
 
 
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=12)
@@ -121,13 +133,17 @@ registers = st.builds(
 
 
 @settings(max_examples=25, deadline=None)
-@given(st.dictionaries(texts.filter(bool), registers, max_size=8), st.booleans())
+@given(
+    st.dictionaries(texts.filter(lambda path: path and path[0] != "/"), registers, max_size=8),
+    st.booleans(),
+    st.sampled_from(convert.FORMATS),
+)
 def test_a_migration_preserves_arbitrary_registers(
-    tmp_path_factory: pytest.TempPathFactory, held: dict[str, Register], is_log_left: bool
+    tmp_path_factory: pytest.TempPathFactory, held: dict[str, Register], is_log_left: bool, number: int
 ) -> None:
     directory = tmp_path_factory.mktemp("old")
-    rows = [old_row(*each) for each in held.items()]
-    make_old(directory / "registers.db", rows, is_log_left=is_log_left)
+    rows = [old_row(*each, number) for each in held.items()]
+    make_old(directory / "registers.db", rows, number=number, is_log_left=is_log_left)
     connection = database.open_database(directory / "registers.db")
     for path, register in held.items():
         assert view_of(connection).read_all([path]) == {path: register}
@@ -137,18 +153,19 @@ def test_a_migration_preserves_arbitrary_registers(
 
 
 @pytest.mark.gate
+@pytest.mark.parametrize("number", convert.FORMATS)
 @pytest.mark.parametrize("trouble", ["kill", "power cut"])
 def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_finishes(
-    tmp_path: Path, trouble: Trouble
+    tmp_path: Path, trouble: Trouble, number: int
 ) -> None:
     seen = set()
-    for after_writes in itertools.count(int(trouble == "kill"), 3):
+    for after_writes in itertools.count(int(trouble == "kill")):
         directory = tmp_path / str(after_writes)
         directory.mkdir()
         file = directory / "registers.db"
         disk = PoweredDisk(directory)
         try:
-            make_old(file, old_rows(), is_log_left=after_writes % 2 == 0)
+            make_old(file, old_rows(number), number=number, is_log_left=after_writes % 2 == 0)
             disk.inject(trouble, after_writes, seed=after_writes)
             database.open_database(file).close()
             is_over = not disk.is_dead
@@ -157,19 +174,20 @@ def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_f
             left = format_of(file)
             seen.add(left)
             if left == migrate.FORMAT:
-                backup = apsw.Connection(str(migrate.backup_of(file, OLD)))
-                assert backup.pragma("integrity_check") == "ok" and backup.pragma("user_version") == OLD
+                backup = apsw.Connection(str(migrate.backup_of(file, number)))
+                assert backup.pragma("integrity_check") == "ok" and backup.pragma("user_version") == number
                 assert is_as_it_was(backup)
                 backup.close()
             connection = database.open_database(file)
             assert connection.pragma("user_version") == migrate.FORMAT
             assert_all_there(connection, old_registers())
             connection.close()
+            assert_pages_have_checksums(file)
         finally:
             disk.close()
         if is_over:
             break
-    assert seen == {OLD, migrate.FORMAT} and after_writes > 20
+    assert seen == {number, migrate.FORMAT} and after_writes > 20
 
 
 def test_a_backup_that_was_left_by_an_earlier_attempt_is_rewritten(tmp_path: Path) -> None:
@@ -234,3 +252,50 @@ def test_a_database_of_another_application_is_refused_and_left_alone(tmp_path: P
     with pytest.raises(ConfigError, match=r"registers.db: is not an Amberio database: it has 'bookmarks'"):
         database.open_database(file)
     assert file.read_bytes() == before
+
+
+@pytest.mark.parametrize("number", convert.FORMATS)
+def test_the_records_of_a_disk_survive_under_their_new_names(tmp_path: Path, number: int) -> None:
+    make_old(file := tmp_path / "registers.db", old_rows(number), number=number)
+    with closing(apsw.Connection(str(file))) as old:
+        old.execute(
+            "INSERT INTO node VALUES ('disk', 2), ('is_settled', 1), ('mark', 9), ('mark/n2/1', 4), ('promised', 2000);"
+            "INSERT INTO disks VALUES (1, 'n1', 1, 1), (2, 'n1', 0.5, 3); INSERT INTO lives VALUES ('n2', 2);"
+            "INSERT INTO floors VALUES (5, 2000, 'n3', 6); INSERT INTO behind VALUES (8)"
+        )
+        if number == convert.UNCHECKED:
+            old.execute("DELETE FROM node WHERE key = 'promised'")
+    with closing(database.open_database(file)) as connection:
+        state = database.read_state(connection)
+    renamed = {"disk_generation": 1, "is_finalized": 1, "watermark": 9, "watermark/n2/1": 4}
+    assert state.numbers == {"incarnation": 7, "rounds": 3000, "disk": 2, "promised": 2000, **renamed}
+    assert state.disks == (DiskEntry(1, "n1", 1.0, 1), DiskEntry(2, "n1", 0.5, 3))
+    assert (state.disk_generations, state.behind) == ({"n2": 2}, frozenset({8}))
+    assert state.floors == {5: Register(Ballot(2000, "n3"), NO_BALLOT, vacant(6))}
+
+
+@pytest.mark.parametrize("number", convert.FORMATS)
+def test_an_unshipped_head_is_queued_for_the_default_origin(tmp_path: Path, number: int) -> None:
+    shipped = replace(old_registers()["small"], archived=1)
+    rows = [old_row(path, shipped, number) for path in ("shipped", "local/on-demand")]
+    make_old(file := tmp_path / "registers.db", [*old_rows(number), *rows], number=number)
+    archive = ArchiveSettings(
+        kind="directory", directory=tmp_path, mode="write_back", rules=(ModeRule(prefix="local/", mode="none"),)
+    )
+    with closing(database.open_database(file, archive=archive)) as connection:
+        queued = view_of(connection).unshipped(NOTHING_AFTER, 10)
+        assert sorted(each.path for each in queued) == sorted(old_registers())
+        assert database.read_state(connection).number(early.UNASSIGNED) == 1
+
+
+@pytest.mark.parametrize("number", convert.FORMATS)
+def test_an_unreadable_row_keeps_its_bytes_and_reads_as_corrupt(tmp_path: Path, number: int) -> None:
+    make_old(file := tmp_path / "registers.db", old_rows(number), number=number)
+    with closing(apsw.Connection(str(file))) as old:
+        old.execute("UPDATE registers SET head = x'c1c1' WHERE path = 'small'")
+    with closing(database.open_database(file)) as connection:
+        kept = connection.execute("SELECT head, body FROM registers WHERE path = 'small'").fetchall()
+        assert kept == [(b"\xc1\xc1", b"hello")]
+        with pytest.raises(CorruptRows):
+            view_of(connection).read_all(["small"])
+        assert view_of(connection).read_all(["gone"]) == {"gone": old_registers()["gone"]}

@@ -31,6 +31,7 @@ from tracegen.amberio.targets.subsystems.crash.witness import Acknowledged, Witn
 from tracegen.amberio.targets.subsystems.crash.workload import (
     CONFIGURATION,
     FORGOTTEN,
+    OLD_FORMAT,
     ORIGIN,
     PATHS,
     CrashWorkload,
@@ -222,11 +223,10 @@ def _backup_anomaly(directory: Path, witness: Witness) -> str | None:
     if not witness.old_rows:
         return None
     try:
-        if _asked(database, "PRAGMA user_version") == [(migrate.OLDEST_FORMAT,)]:
+        if _asked(database, "PRAGMA user_version") == [(OLD_FORMAT,)]:
             return None
         is_whole = (
-            _asked(migrate.backup_of(database, migrate.OLDEST_FORMAT), "SELECT * FROM registers ORDER BY path")
-            == witness.old_rows
+            _asked(migrate.backup_of(database, OLD_FORMAT), "SELECT * FROM registers ORDER BY path") == witness.old_rows
         )
     except apsw.Error:
         is_whole = False

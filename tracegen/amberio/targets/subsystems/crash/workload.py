@@ -36,6 +36,7 @@ from impl.tracing.tracer import NoTrace
 from tracegen.amberio.targets.subsystems.crash.origin import write_some
 from tracegen.amberio.targets.subsystems.crash.witness import Witness
 
+OLD_FORMAT: Final = 11
 PATHS: Final = ("a", "a/b", "bucket/key", "z")
 FORGOTTEN: Final = "soon/to/be/forgotten"
 SIZES: Final = (0, 10, 3000, 20_000)
@@ -236,22 +237,25 @@ async def _all(steps: Iterable[Awaitable[None]]) -> None:
 
 
 def make_old(directory: Path, witness: Witness) -> None:
-    """Create a database in the oldest format, with a register for each path, as a clean stop would have left it."""
+    """Create a database in an early format, with a register for each path, as a clean stop would have left it."""
     directory.mkdir()
+    for number, path in enumerate(PATHS, start=1):
+        body = bytes([number]) * SIZES[number % len(SIZES)]
+        ballot = Ballot(number, "n1")
+        content_type = "text/plain".ljust(ADVANCED_DEFAULTS.long_head_bytes // 2 if number == 1 else 0, "n")
+        register = Register(ballot, ballot, Head(number, False, "e", len(body), content_type, 0, body, (), ()))
+        witness.acknowledge_step(path, witness.asks(path, register))
+        witness.old_rows.append(row_of(path, slot_of(path), register))
     connection = apsw.Connection(str(DiskLayout(directory).database))
     connection.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
     connection.pragma("journal_mode", "wal")
     with connection:
-        migrate.STEPS[migrate.OLDEST_FORMAT](connection)
-        connection.pragma("user_version", migrate.OLDEST_FORMAT)
-        connection.execute("INSERT INTO node VALUES ('incarnation', 7), ('rounds', 3000), ('disk_generation', 1)")
-        for number, path in enumerate(PATHS, start=1):
-            body = bytes([number]) * SIZES[number % len(SIZES)]
-            ballot = Ballot(number, "n1")
-            content_type = "text/plain".ljust(ADVANCED_DEFAULTS.long_head_bytes // 2 if number == 1 else 0, "n")
-            register = Register(ballot, ballot, Head(number, False, "e", len(body), content_type, 0, body, (), ()))
-            witness.acknowledge_step(path, witness.asks(path, register))
-            row = row_of(path, slot_of(path), register)
-            witness.old_rows.append(row[:-4] + row[-2:])  # without a summary
-        connection.executemany(f"INSERT INTO registers VALUES ({', '.join('?' * 18)})", witness.old_rows)
+        migrate.STEPS[min(migrate.STEPS)](connection)
+        connection.execute(
+            "ALTER TABLE registers RENAME is_finalized TO is_settled; ALTER TABLE disk_generations RENAME TO lives;"
+            "ALTER TABLE registers RENAME quarantined TO set_aside;"
+            "INSERT INTO node VALUES ('incarnation', 7), ('rounds', 3000), ('life', 1)"
+        )
+        connection.pragma("user_version", OLD_FORMAT)
+        connection.executemany(f"INSERT INTO registers VALUES ({', '.join('?' * 20)})", witness.old_rows)
     connection.close()
