@@ -3,7 +3,7 @@
 #   make image && docker compose up
 #   curl -X PUT --data-binary @README.md http://127.0.0.1:8081/_/api/v1/blobs/docs/readme
 #   curl http://127.0.0.1:8083/_/api/v1/blobs/docs/readme        # another node
-#   curl http://127.0.0.1:8082/_/api/v1/archive                  # what waits for the archive
+#   curl -s http://127.0.0.1:8082/_metrics | grep ^amberio_unshipped  # what waits for the origin
 #
 # Grafana is at http://127.0.0.1:3000, and Prometheus with its alerts at http://127.0.0.1:9090. The node's image is
 # built here, the others are pulled. For a single node, see examples/deploy/compose/one-node.yaml.

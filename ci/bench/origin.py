@@ -38,7 +38,7 @@ def main() -> None:
         with running(TieredNodes(Path(home), 1, endpoint=url, bucket=BUCKET, archive=archive)) as nodes:
             began_s = time.perf_counter()
             wrote_s = put_blobs([nodes.ports["n1"]] * CONCURRENCY, "back", range(OBJECTS), BODY_BYTES)
-            most = nodes.ask("n1", "GET", "/_/api/v1/archive").json
+            most = nodes.shipping()
             wait_until(lambda: not nodes.pending("n1"), "not all is shipped", timeout_s=TIMEOUT_S, every_s=0.1)
             shipped_s = time.perf_counter() - began_s
     print(f"{OBJECTS:,} objects of {BODY_BYTES:,} bytes, {CONCURRENCY} at a time\n")

@@ -26,7 +26,6 @@ from prometheus_client.registry import Collector
 
 from impl.access.credentials import KeyRing
 from impl.api.admin.api import DescriptionAdmin, IdentityAdmin, admin_routes
-from impl.api.admin.archive_urls import ArchiveUrls
 from impl.api.admin.audit import AuditAdmin, Auditor
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
@@ -44,6 +43,7 @@ from impl.api.admin.origin_events import webhook_route
 from impl.api.admin.origins import OriginsAdmin
 from impl.api.admin.recovery import RecoveryAdmin
 from impl.api.admin.relay import Relay
+from impl.api.admin.shipping_index import ShippingIndex
 from impl.api.admin.traces import TracesAdmin
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
@@ -473,7 +473,7 @@ class Server(Collector):
             metrics_route((self,)),
             *admin_routes(admin, self._relay),
             *self.health.routes(),
-            *ArchiveUrls(node, self.tiering, self._origins_admin).routes(),
+            *ShippingIndex(node, self.tiering).routes(),
         )
         nodes_only = NodesOnly(Secret(*settings.auth.secrets), clock, random)
         in_flight, shared = self._environment.listeners.in_flight, config.shared.with_members

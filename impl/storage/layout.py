@@ -2,7 +2,7 @@
 
 cluster.json      the cluster's configuration (impl/cluster/registry)
 settings.json     the agreed settings that the cluster has confirmed (impl/node/startup/settings_record.py)
-disk-table        which disk this is, and the node's disks (multidisk/discovery.py); from cluster version 2
+disk-table        which disk this is, and the node's disks (multidisk/discovery.py)
 lock              held while a process uses the directory
 registers.db      every register of this node (registers.py), with its -wal and -shm; its format is the directory's
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)

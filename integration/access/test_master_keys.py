@@ -29,7 +29,7 @@ from tracegen.backends.spawning import free_ports
 pytestmark = pytest.mark.gate
 
 OLD, NEW = "the old master key", "the new master key"
-ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "AKIAROOT-secret", "root": True}
+ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "AKIAROOT-secret", "token": presets.token("AKIAROOT"), "root": True}
 WITH_ROOT_KEY = Preset((ROOT_KEY,), presets.ENCRYPTING.sections)
 
 
@@ -149,7 +149,7 @@ def test_the_origin_and_the_keys_are_enough_to_read_restore_and_import(tmp_path:
     def check(nodes: OperatedNodes) -> None:
         for mode, body in bodies.items():
             assert read(nodes.as_root(), at(mode), mode, IfMatch=etags[mode], Range="bytes=1-") == body[1:]
-            assert nodes.ask("n1", "POST", f"/_/api/v1/archive/restore/secrets/{mode}", b"").status == 200
+            assert nodes.request(f"POST /_admin/v1/origins/restore?path=secrets/{mode}").status == 200
             assert read(nodes.as_root(), at(mode), mode) == body
 
     first = OperatedNodes(tmp_path / "first", 1, more=archive)

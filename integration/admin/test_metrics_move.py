@@ -112,7 +112,7 @@ def test_metrics_count_finalized_and_invalidated_deletions(nodes: WatchedNodes) 
     def delete_in_origin() -> dict[Path, bytes]:
         path = f"deleted-{next(numbers)}"
         nodes.put("n1", path, b"body")
-        wait_until(lambda: bool(files(path)) and not nodes.ask("n1", "GET", "/_/api/v1/archive").json["pending"])
+        wait_until(lambda: bool(files(path)) and not nodes.shipping()["pending"])
         before = {file: file.read_bytes() for file in files(path)}
         nodes.delete("n1", path)
         wait_until(lambda: not files(path))

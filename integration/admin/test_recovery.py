@@ -11,9 +11,6 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
-from botocore.auth import S3SigV4Auth
-from botocore.awsrequest import AWSRequest
-from botocore.credentials import Credentials
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -55,7 +52,7 @@ class Site(Logged):
         self.close()
         shutil.rmtree(self.root / "disks")
         self.restart(more={"init_scan": {"enabled": True}, "recovery": {"enabled": False}}, **changes)
-        wait_until(lambda: self.request("GET /_/api/v1/archive").json["discovery"] == "done")
+        wait_until(lambda: self.shipping()["discovery"] == "done")
 
     def parts(self) -> list[Path]:
         return list(self.root.glob("disks/*/slots/*/parts/*"))
@@ -119,15 +116,7 @@ def test_a_prefix_that_matches_nothing_is_no_success(shared: Site) -> None:
     assert shared.amberio("restore", "bucket", "logged", "--at", 1, "--prefix", "nothing").code == 1
 
 
-def test_the_right_to_restore_is_checked_for_the_exact_key(shared: Site) -> None:
-    for path in ("rights", "rights/a/b", "rights/a//b"):
-        shared.request(f"PUT /{path}")
-    user = shared.user("restorer", ["s3:RestoreObject"], ["arn:aws:s3:::rights/a/b"])
-    for path, status in (("rights/a/b", 200), ("rights/a//b", 403)):
-        target = f"/_/api/v1/archive/restore/{path}"
-        request = AWSRequest("POST", f"http://127.0.0.1:{shared.ports['n1']}{target}")
-        S3SigV4Auth(Credentials(user["key"], user["secret"]), "s3", "us-east-1").add_auth(request)
-        assert shared.ask("n1", "POST", target, None, dict(request.headers)).status == status
+def test_an_exact_prefix_that_begins_with_a_slash_is_rejected(shared: Site) -> None:
     assert shared.request("GET /_/api/v1/blobs?exact=true&prefix=/c/").status == 400
 
 

@@ -36,8 +36,8 @@ REQUESTS: dict[str, tuple[str, bytes | None, dict[str, str]]] = {
     "copy": ("PUT /{}-copy", b"", {"x-amz-copy-source": "{}"}),
     "put": ("PUT /{}", b"next", {}),
     "delete": ("DELETE /{}", None, {}),
-    "restore": ("POST /_/api/v1/archive/restore/{}", b"", {}),
-    "take-theirs": ("POST /_/api/v1/archive/take-theirs/{}", b"", {}),
+    "restore": ("POST /_admin/v1/origins/restore?path={}", b"", {}),
+    "take-theirs": ("POST /_admin/v1/origins/quarantine?decision=take-theirs&path={}", b"", {}),
 }
 
 

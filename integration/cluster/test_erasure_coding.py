@@ -200,7 +200,7 @@ def test_a_coded_body_is_shipped_and_comes_back_when_all_its_shards_are_gone(tmp
         for file in nodes.files("shards"):
             file.unlink()
         assert nodes.shards_of("photos/one") == (0, -1)
-        assert nodes.request("POST /_/api/v1/archive/restore/photos/one", at="n2").status == 200
+        assert nodes.request("POST /_admin/v1/origins/restore?path=photos/one", at="n2").status == 200
         shutil.rmtree(tmp_path / "archive")
         wait_until(lambda: nodes.shards_of("photos/one") == (3, 1))
         assert nodes.get("n3", "photos/one").body == body

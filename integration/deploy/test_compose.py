@@ -196,7 +196,7 @@ def assert_monitored(project: Project, nodes: list[str]) -> None:
 
 def assert_at_origin(project: Project, nodes: list[str]) -> None:
     def is_idle(node: str) -> bool:
-        lag = json.loads(project.until(node, "GET", "/_/api/v1/archive"))
-        return lag["pending"] == 0 and lag["trouble"] is None
+        lines = project.until(node, "GET", "/_metrics").decode().splitlines()
+        return {"amberio_unshipped 0.0", "amberio_shipping_up 1.0"} <= set(lines)
 
     wait_until(lambda: all(map(is_idle, nodes)), "the origin lags", timeout_s=TIMEOUT_S, every_s=1)

@@ -33,7 +33,7 @@ class Site(Nodes):
         return {path for path, body in BODIES.items() if self.get("n1", path).body == body}
 
     def pending(self) -> int:
-        return sum(self.request("GET /_/api/v1/archive", at=node).json["pending"] for node in self.names)
+        return sum(self.shipping(node)["pending"] for node in self.names)
 
     def has_parts(self) -> bool:
         return any(self.root.glob("disks/**/slots/*/parts/*"))

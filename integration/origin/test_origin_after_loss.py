@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from integration.support.cluster import Nodes, running, wait_until
+from integration.support.presets import ADMINISTERED, Preset
 
 pytestmark = pytest.mark.gate
 
@@ -21,6 +22,7 @@ ENCRYPTED = {"x-amz-server-side-encryption": "AES256"}
 class Importing(Nodes):
     """A cluster whose origin is a directory beside it."""
 
+    preset: Preset = ADMINISTERED
     archive: dict[str, object] = field(default_factory=dict)
     has_archive: bool = True
 
@@ -38,7 +40,7 @@ class Importing(Nodes):
         }
 
     def until_imported(self) -> None:
-        wait_until(lambda: self.ask("n1", "GET", "/_/api/v1/archive").json["discovery"] == "done")
+        wait_until(lambda: self.shipping()["discovery"] == "done")
 
     def has_parts(self) -> bool:
         return any(len(file.name) == 64 for node in self.names for file in (self.disk(node) / "slots").rglob("*"))
@@ -69,7 +71,7 @@ def test_a_node_that_only_reads_reports_that_the_origin_is_away(tmp_path: Path) 
         assert second.get("n1", "bucket/key").status == 503
         assert second.ask("n1", "GET", "/_/api/v1/healthz").json["status"] == "degraded"
         (tmp_path / "unmounted").rename(tmp_path / "archive")
-        wait_until(lambda: second.ask("n1", "GET", "/_/api/v1/archive").json["trouble"] is None)
+        wait_until(lambda: second.shipping()["trouble"] is None)
         assert second.get("n1", "bucket/key").body == BODY
 
 
@@ -115,6 +117,6 @@ def test_a_restore_brings_the_parts_of_a_multipart_upload_back_to_the_other_repl
         nodes.close()
         nodes.archive = {}
         nodes.start()
-        assert nodes.ask("n1", "POST", "/_/api/v1/archive/restore/bucket/key").status == 200
+        assert nodes.request("POST /_admin/v1/origins/restore?path=bucket/key").status == 200
         (item,) = nodes.ask("n2", "GET", "/_/api/v1/archive/index").json["items"]
         assert [each["is_here"] for each in item["ranges"]] == [True, True]

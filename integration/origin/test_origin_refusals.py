@@ -10,11 +10,12 @@ from impl.tests.moved import assert_moved
 from integration.support import moto_server
 from integration.support.cluster import Nodes, blob, running, wait_until
 from integration.support.moto_server import Fault
+from integration.support.presets import ADMINISTERED
 from integration.support.tiered import body_at_origin, tiered, until_shipped
 
 pytestmark = pytest.mark.deep
 
-STATE = "/_/api/v1/archive"
+RESOLVE = "POST /_admin/v1/origins/quarantine?decision="
 LAG_S_MAX = 0.5
 
 
@@ -30,7 +31,7 @@ def test_an_object_that_the_origin_refuses_for_ever_stops_no_other_write(tmp_pat
         moto.trouble = refuse_private
 
         def state() -> Any:
-            return nodes.ask("n1", "GET", STATE).json
+            return nodes.shipping()
 
         with running(nodes):
             assert nodes.ask("n1", "PUT", "/bucket").status == 200
@@ -42,21 +43,21 @@ def test_an_object_that_the_origin_refuses_for_ever_stops_no_other_write(tmp_pat
             nodes.start("n1")
             assert (state()["quarantined"], state()["pending"], state()["oldest_s"]) == (2, 0, 0.0)
             assert [item["path"] for item in state()["refused"]] == ["bucket/private/a", "bucket/private/b/c"]
-            rest = nodes.ask("n1", "GET", f"{STATE}?after=bucket%2Fprivate%2Fa").json["refused"]
+            rest = nodes.request("GET /_admin/v1/origins/shipping?after=bucket%2Fprivate%2Fa").json["refused"]
             assert [item["path"] for item in rest] == ["bucket/private/b/c"]
             assert "403" in state()["refused"][0]["reason"]
             assert nodes.put("n1", "bucket/public", b"new").status == 201
             wait_until(lambda: body_at_origin(moto, nodes, "bucket/public") == b"new", "the others are not shipped")
 
-            retried = nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a")
+            retried = nodes.request(f"{RESOLVE}retry&path=bucket/private/a")
             assert retried.status == 503 and state()["quarantined"] == 2
             moto.reset()
-            assert nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a").json["generation"] == 1
+            assert nodes.request(f"{RESOLVE}retry&path=bucket/private/a").json["generation"] == 1
             assert body_at_origin(moto, nodes, "bucket/private/a") == b"kept"
-            assert nodes.ask("n1", "POST", f"{STATE}/drop/bucket/private/b%2Fc").status == 200
+            assert nodes.request(f"{RESOLVE}drop&path=bucket/private/b%2Fc").status == 200
             assert [(item["path"], item["is_dropped"]) for item in state()["refused"]] == [("bucket/private/b/c", True)]
             assert nodes.ask("n1", "GET", "/bucket/private/b/c").body == b"kept"
-            assert nodes.ask("n1", "POST", f"{STATE}/drop/bucket/public").status == 404
+            assert nodes.request(f"{RESOLVE}drop&path=bucket/public").status == 404
 
 
 def test_a_client_that_writes_through_learns_that_the_origin_refuses_its_object(tmp_path: Path) -> None:
@@ -72,7 +73,7 @@ def test_a_client_that_writes_through_learns_that_the_origin_refuses_its_object(
             assert (refused.status, refused.headers["x-amberio-outcome"]) == (424, "unknown")
             assert b"<Code>NotShipped</Code>" in refused.body and b"403" in refused.body
             assert nodes.ask("n1", "GET", "/bucket/private/a").body == b"kept"
-            assert nodes.ask("n1", "GET", STATE).json["quarantined"] == 1
+            assert nodes.shipping()["quarantined"] == 1
             assert_moved(nodes.scrape(), metrics.QUARANTINED)
             moto.trouble = lambda _: "refuse"
             assert nodes.ask("n1", "PUT", "/bucket/public", b"kept").status == 503
@@ -117,7 +118,7 @@ def test_a_key_that_no_origin_takes_is_refused_when_it_is_written(tmp_path: Path
             native = nodes.put("n1", "bucket/" + "k" * 1017, b"x")
             assert (native.status, native.code) == (400, "KeyTooLong")
             wait_until(lambda: nodes.pending("n1") == 0, "it is not shipped")
-            assert nodes.ask("n1", "GET", STATE).json["quarantined"] == 0
+            assert nodes.shipping()["quarantined"] == 0
             assert nodes.ask("n1", "GET", blob("bucket/" + "k" * longest)).body == b"x"
 
 
@@ -126,7 +127,7 @@ MOUNTED = {"archive_type": "directory", "directory": {"path": "$ROOT/mount"}, "m
 
 
 def test_a_node_starts_and_serves_without_its_origin_and_ships_when_that_is_back(tmp_path: Path) -> None:
-    nodes = Nodes(tmp_path, 1, more={"archive": MOUNTED})
+    nodes = Nodes(tmp_path, 1, preset=ADMINISTERED, more={"archive": MOUNTED})
 
     def health() -> tuple[Any, ...]:
         reply = nodes.ask("n1", "GET", "/_/api/v1/healthz")
@@ -135,11 +136,11 @@ def test_a_node_starts_and_serves_without_its_origin_and_ships_when_that_is_back
     with running(nodes):
         wait_until(lambda: health() == (200, "degraded", "away"), "its health does not show it")
         assert nodes.put("n1", "a", b"waits").status == 201 and nodes.get("n1", "a").body == b"waits"
-        assert "no directory" in nodes.ask("n1", "GET", STATE).json["trouble"]
+        assert "no directory" in nodes.shipping()["trouble"]
         assert b"amberio_shipping_up 0.0" in nodes.scrape()
         (tmp_path / "mount").mkdir()
         wait_until(lambda: health() == (200, "ok", None), "it does not see that the origin is back")
-        wait_until(lambda: nodes.ask("n1", "GET", STATE).json["pending"] == 0, "nothing is shipped")
+        wait_until(lambda: nodes.shipping()["pending"] == 0, "nothing is shipped")
         nodes.kill("n1")
         (tmp_path / "mount").rename(tmp_path / "elsewhere")
         (tmp_path / "mount").mkdir()

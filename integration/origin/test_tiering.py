@@ -48,7 +48,7 @@ def rows(nodes: TieredNodes, node: str, paths: set[str]) -> set[str]:
 
 
 def is_import_done(nodes: TieredNodes, node: str) -> bool:
-    return bool(nodes.ask(node, "GET", "/_/api/v1/archive").json["discovery"] == "done")
+    return bool(nodes.shipping(node)["discovery"] == "done")
 
 
 def test_write_back_ships_an_object_under_its_key_with_its_metadata(moto: Moto, back: TieredNodes) -> None:
@@ -198,7 +198,7 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
         wait_until(lambda: is_import_done(nodes, "n1"), "the import does not end")
         fetched = {each.rpartition("/")[2] for each in moto.seen if each.startswith("GET") and "list" not in each}
         assert fetched <= {"044?", "042?"}, "one was read, and the other is probed for its shipment"
-        assert nodes.ask("n1", "POST", "/_/api/v1/archive/blobs/old-bucket/001", b"").status == 200, "it is there"
+        assert nodes.request("POST /_admin/v1/origins/ship?path=old-bucket/001").status == 200, "it is there"
         listed = nodes.ask("n3", "GET", "/old-bucket?list-type=2")
         assert listed.status == 200 and listed.body.count(b"<Key>") == 46
         assert nodes.ask("n1", "GET", blob("old-bucket/042")).body == b"newer"
@@ -228,7 +228,7 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
 def test_operators_can_locate_ship_and_restore_objects_on_demand(moto: Moto, back: TieredNodes) -> None:
     """Feature B4: the origin index shows which ranges of an object are on a node's disks."""
     assert back.ask("n1", "PUT", blob("demand/large"), LARGE * 40).status == 201
-    reply = back.ask("n2", "POST", "/_/api/v1/archive/blobs/demand/large")
+    reply = back.request("POST /_admin/v1/origins/ship?path=demand/large", at="n2")
     assert (reply.status, reply.json["generation"], reply.json["target"]) == (200, 1, "demand/large")
     assert body_at_origin(moto, back, "demand/large") == LARGE * 40
     back.wait_until_replicated("demand/large")
@@ -250,9 +250,9 @@ def test_operators_can_locate_ship_and_restore_objects_on_demand(moto: Moto, bac
         for part in item["ranges"]:
             next(back.disk(node).glob(f"slots/*/parts/{part['sha256']}")).unlink()
     assert not any(part["is_here"] for part in indexed("n1")["ranges"])
-    assert back.ask("n1", "POST", "/_/api/v1/archive/restore/demand/large").json["size_bytes"] == len(LARGE) * 40
+    assert back.request("POST /_admin/v1/origins/restore?path=demand/large").json["size_bytes"] == len(LARGE) * 40
     wait_until(is_everywhere, "not restored")
-    assert back.ask("n1", "POST", "/_/api/v1/archive/restore/demand/nothing").status == 404
+    assert back.request("POST /_admin/v1/origins/restore?path=demand/nothing").status == 404
 
 
 @pytest.mark.deep

@@ -38,7 +38,7 @@ def test_a_bucket_gets_neither_a_former_owners_objects_nor_foreign_ones(tmp_path
             assert [path for path in paths if new.request(f"GET /{path}", by="bob").status not in (403, 404)] == []
             assert BucketClient(new.client(key="AKIABOB"), "foreign").listed() == []
             new.request("PUT /foreign/written", b"his", by="bob")
-            wait_until(lambda: not new.request("GET /_/api/v1/archive").json["pending"], every_s=0.2)
+            wait_until(lambda: not new.shipping()["pending"], every_s=0.2)
             assert origin.get("foreign/written") == b"secret"
 
 

@@ -358,6 +358,12 @@ class Nodes:
         method, target = line.split()
         return self.ask(at, method, target, body, {"Authorization": f"Bearer {token(f'AKIA{by.upper()}')}", **named})
 
+    def shipping(self, node: str = "n1") -> Any:
+        """Return a node's backlog for its origins, and the paths that they refuse. The cluster needs the root key."""
+        reply = self.request("GET /_admin/v1/origins/shipping", at=node)
+        assert reply.status == 200, reply
+        return reply.json
+
     def iam(self, action: str, by: str = "root", **parameters: str) -> Any:
         """Call an IAM or STS action as the account `by`, assert that it succeeds, and return the decoded JSON."""
         form = urlencode({"Action": action, **parameters}).encode()

@@ -9,6 +9,7 @@ from botocore.exceptions import ClientError
 
 from integration.support.cluster import Nodes, wait_until
 from integration.support.moto_server import Moto
+from integration.support.presets import ADMINISTERED, Preset
 
 
 @dataclass
@@ -18,6 +19,7 @@ class TieredNodes(Nodes):
     `archive` holds additional settings for the configuration section of that name.
     """
 
+    preset: Preset = ADMINISTERED
     endpoint: str = ""
     bucket: str = ""
     archive: Mapping[str, object] = field(default_factory=dict)
@@ -28,7 +30,7 @@ class TieredNodes(Nodes):
         return {"archive": {"archive_type": "s3", "s3": s3, **self.archive}, "s3": {"anonymous": True}}
 
     def pending(self, node: str) -> int:
-        return int(self.ask(node, "GET", "/_/api/v1/archive").json["pending"])
+        return int(self.shipping(node)["pending"])
 
 
 def tiered(moto: Moto, root: Path, count: int, **archive: object) -> TieredNodes:

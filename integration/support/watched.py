@@ -18,7 +18,7 @@ from integration.support.grpc_client import TIMEOUT_S, GrpcNodes, credentials
 from integration.support.presets import KEYS, Preset
 
 PART_BYTES = 100_000
-ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "root-secret", "token": "root-token-0123456789", "root": True}
+ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "root-secret", "token": presets.token("AKIAROOT"), "root": True}
 _PRESET = Preset((*presets.GRPC.keys, ROOT_KEY), presets.GRPC.sections)
 
 

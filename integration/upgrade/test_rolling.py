@@ -23,9 +23,10 @@ pytestmark = pytest.mark.deep
 def test_a_node_can_go_back_until_finalize_and_is_refused_afterwards(
     engine: str, disks: tuple[str, ...], tmp_path: Path
 ) -> None:
-    upgraded, more = dict.fromkeys(("n1", "n2"), unpacked_next()), {"storage": {"engine": engine}}
+    upgraded = dict.fromkeys(("n1", "n2"), unpacked_next())
+    more = {"storage": {"engine": engine}, "initial_cluster_version": CURRENT}
     with running(Mixed(tmp_path, 3, preset=ADMINISTERED, more=more, disk_names=disks, releases=upgraded)) as nodes:
-        assert nodes.total("cluster_version") == 3 * CURRENT, "a new cluster with an old node has the old version"
+        assert nodes.total("cluster_version") == 3 * CURRENT
         assert nodes.put("n1", "large", large := bytes(range(256)) * 400).status == 201
         assert "not upgraded yet: n3" in str(nodes.amberio("cluster", "status"))
         assert f"n3 runs a release before {FORMATS.release}" in str(nodes.amberio("cluster", "finalize"))

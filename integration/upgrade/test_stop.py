@@ -29,10 +29,11 @@ def test_old_and_new_nodes_refuse_each_other_and_all_data_is_there_once_all_are_
         for path, body in bodies.items():
             assert nodes.put("n3", path, body).status == 201
 
+        nodes.waits_for_peers = False
         for upgraded, left in (("n3", ("n1", "n2")), ("n2", ("n1",))):
             assert nodes.stop(upgraded) == 0
             del nodes.releases[upgraded]
-            nodes.launch(upgraded)
+            nodes.start(upgraded)
             for node in (upgraded, *left):
                 wait_until(lambda node=node: NEEDS_A_STOP in nodes.log(node), timeout_s=30)  # type: ignore[misc]
             if upgraded == "n3":

@@ -20,7 +20,9 @@ from integration.support.wheels import build_wheel, copy_of_revision, copy_of_tr
 from integration.week.report import Report
 from integration.week.story import STEPS
 from integration.week.week import Week
-from tracegen.amberio.cluster.upgrades import PREVIOUS
+
+PREVIOUS = "2ea47b6b"
+"""The revision of the release before this one, 1.0.0."""
 
 
 def run(minutes: float, only: list[str], home: Path, wheel: Path | None = None, previous: Path | None = None) -> Report:

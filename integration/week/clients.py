@@ -170,7 +170,6 @@ class Boto3(Client):
 
     def __init__(self, user: str, bucket: str, home: Path) -> None:
         super().__init__(user, bucket, home)
-        self.may_encrypt = False
         """Whether half of the writes ask for server-side encryption."""
         self._ledger, self._random = Ledger(), random.Random(user)
 
@@ -190,7 +189,7 @@ class Boto3(Client):
     def _put(self, key: str) -> None:
         draw = self._random
         body = draw.randbytes(draw.randrange(300_000 if draw.random() < 0.15 else 20_000))
-        encryption = {"ServerSideEncryption": "AES256"} if self.may_encrypt and draw.random() < 0.5 else {}
+        encryption = {"ServerSideEncryption": "AES256"} if draw.random() < 0.5 else {}
         self._change("put_object", key, hashlib.md5(body).hexdigest(), Body=body, **encryption)
 
     def _delete(self, key: str) -> None:

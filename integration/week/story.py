@@ -96,25 +96,18 @@ def add_users(week: Week) -> None:
 # -- Tuesday
 
 
-@step()
+@step(may_fail_requests=True)
 def upgrade(week: Week) -> None:
-    """Upgrade the cluster from the previous release, one node at a time, and finalize the upgrade."""
+    """Upgrade the cluster from the previous release, with a stop of all nodes."""
     week.release = week.releases["current"]
     week.workstation.install(week.release)
-    procedure = "docs/operate/upgrades.md#upgrade"
-    restart, wait = commands(procedure)
+    stop, start, wait = commands("docs/operate/upgrades.md#upgrade-with-a-stop")
+    for machine in week.nodes.values():
+        week.ssh(machine, stop)
     for machine in week.nodes.values():
         machine.install(week.release)
-        week.ssh(machine, restart)
-        week.terminal.run(wait)
-    week.terminal.follow(procedure, "Then finalize")
-
-
-@step(is_needed=True)
-def begin_to_encrypt(week: Week) -> None:
-    """Let boto3 encrypt half of its objects. The upgrade comes first, because it loses those of release 0.1."""
-    (client,) = (each for each in week.clients if isinstance(each, Boto3))
-    client.may_encrypt = True
+        week.ssh(machine, start)
+    week.terminal.run(wait)
 
 
 # -- Wednesday

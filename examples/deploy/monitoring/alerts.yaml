@@ -191,7 +191,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not reach the origin."
-          description: Its /_/api/v1/archive has the error. Write-through fails, and write-back falls behind.
+          description: "`amberio origin lag` shows the error. Write-through fails, and write-back falls behind."
           runbook_url: docs/operate/runbooks.md#amberioshippingdown
 
       - alert: AmberioOriginUnreachable
@@ -236,7 +236,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has objects that are not in the origin."
-          description: Its /_/api/v1/archive names them, with the reason.
+          description: Its /_admin/v1/origins/shipping names them, with the reason.
           runbook_url: docs/operate/runbooks.md#amberiooriginrefusesobjects
 
       - alert: AmberioRecoveryWouldFail

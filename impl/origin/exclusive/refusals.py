@@ -190,7 +190,7 @@ class OriginQuarantine:
         """
         register = await self._store.registers.read(path)
         if register.quarantined is None:
-            raise NeverWritten(f"{path!r} is not quarantined on this node; GET /_/api/v1/archive lists those that are")
+            raise NeverWritten(f"{path!r} is not quarantined on this node; see GET /_admin/v1/origins/shipping")
         why = register.quarantined
         await self.quarantined(path, register.generation, why.reason, is_dropped=True, is_conflict=why.is_conflict)
         return register.generation

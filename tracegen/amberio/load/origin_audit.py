@@ -35,7 +35,6 @@ that it left to another node, and one more check after the maximum lifetime of a
 POLL_S: Final = 0.2
 ASK_S: Final = 5.0
 LINES_MAX: Final = 20
-STATE: Final = "/_/api/v1/archive"
 BLOBS: Final = "/_/api/v1/blobs"
 SIMULTANEOUS_US: Final = 10
 """The tolerance within which two times may be equal, because the history rounds times to microseconds."""
@@ -132,8 +131,7 @@ async def _unshipped(shared: Shared, origin: ControlledOrigin) -> list[str]:
 
 
 async def _state(shared: Shared, node: str) -> _State:
-    response = await _get(shared, node, STATE)
-    return msgspec.json.decode(response.body, type=_State)
+    return msgspec.convert(await Client(shared.cluster, timeout_s=ASK_S, retry_for_s=SHIPPED_S).shipping(node), _State)
 
 
 async def _read_everything(shared: Shared, prefix: str) -> dict[str, Current]:

@@ -8,11 +8,14 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from tracegen.amberio.cluster.client.sender import NO_RESPONSE, Unavailable, send_once
+from tracegen.amberio.cluster.client.sender import NO_RESPONSE, ROOT_KEY, Unavailable, send_once
 from tracegen.amberio.cluster.scripting import TIMEOUT_S, BrokenPromise, until
 from tracegen.core.cluster import Cluster, Response
 
 BLOBS: Final = "/_/api/v1/blobs"
+ORIGINS: Final = "/_admin/v1/origins"
+AS_ROOT: Final = {"authorization": f"Bearer the-bearer-token-of-{ROOT_KEY.id}"}
+"""The header with which a request of a `Client` may use the admin API."""
 RETRY_FOR_S: Final = 60.0
 PAUSE_S: Final = 0.2
 
@@ -102,6 +105,10 @@ class Client:
     async def json(self, target: str, at: str = "") -> Any:
         """Send a GET with retries, and return its decoded JSON body. Raise `BrokenPromise` unless the status is 200."""
         return msgspec.json.decode((await self.must(200, "GET", target, at=at)).body)
+
+    async def shipping(self, at: str = "") -> Any:
+        """Return a node's backlog for its origins, as the admin API reports it to the root key."""
+        return msgspec.json.decode((await self.must(200, "GET", f"{ORIGINS}/shipping", at=at, **AS_ROOT)).body)
 
     async def listed(self, target: str = BLOBS) -> list[str]:
         """Return all paths in a listing of the native API, by default of all objects. Each page fetches two."""

@@ -22,7 +22,6 @@ BEFORE: Final = "before"
 """The client that the history names as the author of the origin's initial objects."""
 SIZES_BYTES: Final = (40, 2_000, 70_000, 0, 132_000)
 """The sizes of the origin's initial objects. The last is a whole number of small parts."""
-STATE: Final = "/_/api/v1/archive"
 FIRST: Final = "first"
 """The name of the client that writes before the load."""
 KEYS_MAX: Final = 6

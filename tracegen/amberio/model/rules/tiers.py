@@ -32,13 +32,7 @@ def restore_object(request: Request) -> Document:
     return {} if version.restored_until > today else {"HTTPStatus": status}
 
 
-# -- the origin's routes of the native API
-
-
-@rule("archive:GetStatus")
-def get_origin_status(request: Request) -> object:
-    request.require(principal_of(request).is_root, DENIED)
-    return Including({"mode": request.state.origin_mode})
+# -- shipping to the origin
 
 
 @rule("admin:GetShippingStatus")
@@ -55,8 +49,12 @@ def list_index(request: Request) -> object:
     checked.
     """
     state, name, prefix = request.state, request["Bucket"], request["Key"]
-    bucket = _authorized(request, "s3:ListBucketVersions", None, {"s3:prefix": prefix, "s3:max-keys": request["limit"]})
-    if state.is_logged(name) and not principal_of(request).is_root:  # which also sees a hidden bucket
+    bucket, is_root = state.buckets.get(name), principal_of(request).is_root
+    keys = {"s3:prefix": prefix, "s3:max-keys": request["limit"]}
+    request.require(
+        is_root or (bucket and is_allowed(request, "s3:ListBucketVersions", bucket, None, keys=keys)), DENIED
+    )
+    if state.is_logged(name) and not is_root:  # which also sees a hidden bucket
         return []
     if state.nodes[1:] or state.is_recovered or state.is_logged(name) or not bucket:
         return Satisfying("in the prefix", lambda items: all(at["path"].startswith(f"{name}/{prefix}") for at in items))
@@ -64,47 +62,25 @@ def list_index(request: Request) -> object:
     return [Including({"path": f"{name}/{key}", "size_bytes": len(each.body)}) for key, each in live if each]
 
 
-@rule("archive:Ship", "archive:Retry", "archive:Drop", "archive:Restore")
-def change_origin(request: Request) -> Document:
-    name = request.step.name
-    _authorized(request, {"Ship": "s3:PutObject", "Restore": "s3:RestoreObject"}.get(name), request["Key"], {})
-    return _change_origin(request, name, f"{request['Bucket']}/{request['Key']}")
-
-
 @rule("admin:ShipToOrigin", "admin:RestoreFromOrigin", "admin:ResolveQuarantine")
-def change_origin_as_admin(request: Request) -> Document:
+def change_origin(request: Request) -> Document:
     authorize_admin(request)
     names = {"ShipToOrigin": "Ship", "RestoreFromOrigin": "Restore"}
-    return _change_origin(request, names.get(request.step.name) or request["decision"].title(), request["path"])
-
-
-def _change_origin(request: Request, name: str, path: str) -> Document:
+    name, path = names.get(request.step.name) or request["decision"].title(), request["path"]
     bucket_name, _, key = path.partition("/")
     bucket = request.state.buckets.get(bucket_name)
     current = bucket.current(key) if bucket else None
-    is_admin = request.step.operation.startswith("admin:")  # The admin API requires no S3 permissions.
-    absent = versions.absence(request, bucket, key, NOT_FOUND) if bucket and not is_admin else NOT_FOUND
     request.require(name != "Drop", NOT_FOUND)  # nothing is quarantined between steps
     if name == "Restore":
         if bucket and current:
             versions.may_be_foreign(request, bucket, current)
-        size_bytes = len(request.require(bucket.find(key) if bucket else None, absent).body)
+        size_bytes = len(request.require(bucket.find(key) if bucket else None, NOT_FOUND).body)
         return {"path": path, "size_bytes": size_bytes, "may_be_evicted": "eviction" in request.state.features}
     is_logged = request.state.is_logged(bucket_name)
     request.require(not is_logged or name == "Retry", INVALID)
     if is_logged or not current:
-        request.may_fail(absent)  # unless there is a deletion to ship, or a hidden object
+        request.may_fail(NOT_FOUND)  # unless there is a deletion to ship, or a hidden object
     return {"path": path, "generation": PRESENT, "target": Satisfying("its key", lambda text: text.endswith(path))}
-
-
-def _authorized(request: Request, action: str | None, key: str | None, keys: Document) -> Bucket | None:
-    """Authorize an S3 action, and return the request's bucket, or None for a path outside buckets.
-
-    Only root keys are allowed if there is no bucket or `action` is None.
-    """
-    bucket, is_root = request.state.buckets.get(request["Bucket"]), principal_of(request).is_root
-    request.require(is_root or (action and bucket and is_allowed(request, action, bucket, key, keys=keys)), DENIED)
-    return bucket
 
 
 @rule("operator:AwaitArchive")

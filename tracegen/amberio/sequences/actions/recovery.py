@@ -48,7 +48,7 @@ async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> 
     """
     origin, state = operator.deployment.cluster.origin, operator.state
     assert origin is not None
-    named, path = {"Bucket": put["Bucket"], "Key": put["Key"]}, f"{put['Bucket']}/{put['Key']}"
+    path = f"{put['Bucket']}/{put['Key']}"
     faults = {
         "refuses": RouteFaults(outage="refuses"),
         "silent": RouteFaults(outage="silent"),
@@ -56,7 +56,7 @@ async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> 
         "key": RouteFaults(refuse=(zlib.crc32(f"{KEY_PREFIX}{path}".encode()) + 1) / 2**32),
     }
     if has_former := state.buckets[put["Bucket"]].current(put["Key"]):  # a new version needs the former body
-        await operator.call("archive:Restore", **named)
+        await operator.call("admin:RestoreFromOrigin", path=path)
     await _await_shipped(operator)
     for node in state.nodes:
         origin.route(node).faults = faults[fault]
@@ -73,14 +73,14 @@ async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> 
         expect("the error of a write that is not archived", write.result().reply.error, error)
         expect("whether nothing is said to wait in an outage", await _has_no_lag(operator), False)
     for node in state.nodes:
-        if any(each["path"] == path for each in (await operator.call("archive:GetStatus", node))["refused"]):
-            await operator.call("archive:Drop", node, **named)
+        if any(each["path"] == path for each in (await operator.call("admin:GetShippingStatus", node))["refused"]):
+            await operator.call("admin:ResolveQuarantine", node, path=path, decision="drop")
     for node in state.nodes:
         origin.route(node).faults = RouteFaults()
         origin.end_hanging_requests(node)
     await (operator.call("s3:PutObject", **put) if is_denied else write)
     if fault == "key":
-        await operator.call("archive:Retry", **named)
+        await operator.call("admin:ResolveQuarantine", path=path, decision="retry")
     await _await_shipped(operator)
 
 
@@ -183,7 +183,9 @@ async def _await_shipped(operator: ModelOperator) -> None:
 
 
 async def _has_no_lag(operator: ModelOperator) -> bool:
-    return not any(each["pending"] or each["quarantined"] for each in await _of_all(operator, "archive:GetStatus"))
+    return not any(
+        each["pending"] or each["quarantined"] for each in await _of_all(operator, "admin:GetShippingStatus")
+    )
 
 
 async def _of_all(operator: ModelOperator, operation: str, **parameters: Any) -> list[Any]:

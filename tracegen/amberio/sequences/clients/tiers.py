@@ -1,4 +1,4 @@
-"""The clients of the routes below `/archive`, of S3 at a sequence number of the log, and of an origin."""
+"""The clients of the shipping index and of conflicts, of S3 at a sequence number of the log, and of an origin."""
 
 import asyncio
 from collections.abc import Mapping
@@ -15,15 +15,8 @@ from tracegen.amberio.sequences.clients import s3
 from tracegen.amberio.sequences.clients.sender import StepSender
 from tracegen.core.cluster import Response
 
-ARCHIVE: Final = "/_/api/v1/archive"
-_ROUTES: Final = {
-    "Ship": "blobs",
-    "Retry": "retry",
-    "Drop": "drop",
-    "Restore": "restore",
-    "KeepOurs": "keep-ours",
-    "TakeTheirs": "take-theirs",
-}
+INDEX: Final = "/_/api/v1/archive/index"
+_DECISIONS: Final = {"KeepOurs": "keep-ours", "TakeTheirs": "take-theirs"}
 EVICTING_S: Final = 3.0
 """The pause after another writer's change at an origin.
 
@@ -35,16 +28,15 @@ _DIGESTS: Final = ("md5", "sha256")
 
 
 async def call_archive(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """Call one of the native API's routes for the origin (below `/archive`), and return the decoded response.
+    """Resolve a conflict with an origin, or list the shipping index, and return the decoded response.
 
     The response to ListIndex is the items of all pages, except deletions.
     """
     path = quote(f"{parameters['Bucket']}/{parameters['Key']}", "") if "Bucket" in parameters else ""
-    if name == "GetStatus":
-        return json_reply(await sender.send("GET", ARCHIVE, {}))
-    if name in _ROUTES:
-        return json_reply(await sender.send("POST", f"{ARCHIVE}/{_ROUTES[name]}/{path}", {}))
-    items, cursor, target = [], "", f"{ARCHIVE}/index?prefix={path}&limit={parameters['limit']}"
+    if name in _DECISIONS:
+        target = f"/_admin/v1/origins/quarantine?path={path}&decision={_DECISIONS[name]}"
+        return json_reply(await sender.send("POST", target, {}))
+    items, cursor, target = [], "", f"{INDEX}?prefix={path}&limit={parameters['limit']}"
     for _ in range(PAGES_MAX):
         if (reply := json_reply(await sender.send("GET", target + (cursor and f"&cursor={quote(cursor)}"), {}))).error:
             return reply

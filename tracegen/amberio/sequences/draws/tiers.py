@@ -14,7 +14,7 @@ FUTURE_SEQ: Final = 2**52
 DAMAGED_BACKUPS: Final = [{path: {"attributes": [], "body": "ew=="}} for path in ("photos/a", "/b/photos")]
 
 
-@draws("archive:GetStatus", "admin:GetShippingStatus", weight=0.2, feature="archive")
+@draws("admin:GetShippingStatus", weight=0.2, feature="archive")
 @draws("operator:AwaitArchive", weight=0.7, feature="archive")
 @draws("admin:GetLogStatus", "admin:RunRestoreDrill", feature="log_tier")
 @draws("operator:ReplaceLog", "operator:GiveUpLog", weight=0.2, feature="log_tier")
@@ -45,22 +45,16 @@ def restore_object(draw: Draw) -> Document:
     return named | {"RestoreRequest": {"Days": draw.pick(1, 1, 2, 3, 0)}}
 
 
-@draws("archive:Ship", "archive:Restore", weight=1.5, feature="archive")
 def any_path(draw: Draw) -> dict[str, Any]:
     return {"Bucket": (bucket := draw.bucket()).name, "Key": draw.key(bucket)}
 
 
-@draws("archive:Retry", "archive:Drop", weight=0.4, feature="archive")
-def any_path_by_root(draw: Draw) -> Document:
-    return {**any_path(draw), **no_parameters(draw)}
-
-
-@draws("admin:ShipToOrigin", "admin:RestoreFromOrigin", weight=0.5, feature="archive")
+@draws("admin:ShipToOrigin", "admin:RestoreFromOrigin", weight=2, feature="archive")
 def any_path_by_admin(draw: Draw) -> Document:
-    return {"path": "{Bucket}/{Key}".format_map(any_path_by_root(draw))}
+    return {"path": "{Bucket}/{Key}".format_map(any_path(draw)), **no_parameters(draw)}
 
 
-@draws("admin:ResolveQuarantine", weight=0.4, feature="archive")
+@draws("admin:ResolveQuarantine", weight=1.2, feature="archive")
 def resolve_quarantine(draw: Draw) -> Document:
     return {**any_path_by_admin(draw), "decision": draw.pick("retry", "drop")}
 

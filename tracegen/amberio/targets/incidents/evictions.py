@@ -6,9 +6,9 @@ from dataclasses import replace
 from typing import Final
 
 from impl.base.model import BUCKETS_START
+from tracegen.amberio.cluster.client.retrying import AS_ROOT, ORIGINS
 from tracegen.amberio.cluster.scripting import completion, expect, tagging, until, versioning
 from tracegen.amberio.load.workload.exchange import header
-from tracegen.amberio.load.workload.prefill import STATE
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, ModeRule
 from tracegen.amberio.targets.incidents.origin import BACK, IMPORTING, ONE, THREE
 from tracegen.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
@@ -166,7 +166,7 @@ async def reader_hangs_up(site: IncidentSite) -> None:
     await until("it is evicted", lambda: not site.holders("a"))
     site.origin.route("n1").faults.slow_s = 0.3
     _, response = await asyncio.gather(
-        site.deployment.at("n1", give_up()), site.client.ask("POST", f"{STATE}/restore/a")
+        site.deployment.at("n1", give_up()), site.client.ask("POST", f"{ORIGINS}/restore?path=a", **AS_ROOT)
     )
     expect("the other reader's status", response.status, 200)
 
@@ -180,7 +180,7 @@ async def part_occurs_twice(site: IncidentSite) -> None:
     site.bodies["bucket/a"] = b"".join(parts.values())
     await asyncio.sleep(A_WHILE_S)
     await site.read("bucket/a")
-    await site.client.must(200, "POST", f"{STATE}/restore/bucket/a")
+    await site.client.must(200, "POST", f"{ORIGINS}/restore?path=bucket/a", **AS_ROOT)
 
 
 async def evicted_body_is_tagged(site: IncidentSite) -> None:

@@ -8,10 +8,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from tracegen.amberio.cluster.client.retrying import BLOBS
+from tracegen.amberio.cluster.client.retrying import AS_ROOT, BLOBS, ORIGINS
 from tracegen.amberio.cluster.scripting import expect, until
 from tracegen.amberio.cluster.sim.vfs import is_intact
-from tracegen.amberio.load.workload.prefill import STATE
 from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
 from tracegen.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 
@@ -39,7 +38,7 @@ async def only_row_is_corrupt(site: IncidentSite) -> None:
         await site.put("deleted")
         await until("both conflicts are found", lambda: site.deployment.metric("quarantined") == 2)
         for path in ("rewritten", "deleted"):  # only the rows showed that the origin's objects are ours
-            await site.client.must(200, "POST", f"{STATE}/keep-ours/{path}")
+            await site.client.must(200, "POST", f"{ORIGINS}/quarantine?path={path}&decision=keep-ours", **AS_ROOT)
     await site.delete("deleted", at=node)
 
 

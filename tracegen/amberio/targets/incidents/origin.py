@@ -15,10 +15,10 @@ from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.bucket.interface import OriginObject
 from impl.origin.client.probe import PROBE_KEY
 from tracegen.amberio.cluster import foreign
+from tracegen.amberio.cluster.client.retrying import AS_ROOT, ORIGINS
 from tracegen.amberio.cluster.scripting import completion, expect, tagging, until, versioning
 from tracegen.amberio.cluster.sim.origin import BucketFaults
 from tracegen.amberio.load.workload.exchange import header
-from tracegen.amberio.load.workload.prefill import STATE
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, ClusterShape, OriginShape
 from tracegen.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, LARGE, Incident, IncidentSite
 from tracegen.amberio.targets.incidents.uploads import begin_upload
@@ -119,7 +119,7 @@ async def key_is_too_long(site: IncidentSite) -> None:
     expect(f"whether {refused.body!r:.100} says KeyTooLong", b"KeyTooLong" in refused.body, True)
     await site.client.must(404, "DELETE", f"{longest}x")
     await site.put(longest)
-    await site.client.must(404, "POST", f"{STATE}/blobs/{longest}x")
+    await site.client.must(404, "POST", f"{ORIGINS}/ship?path={longest}x", **AS_ROOT)
 
 
 async def unshipped_body_is_lost(site: IncidentSite) -> None:
@@ -142,7 +142,7 @@ async def evicted_body_is_corrupt(site: IncidentSite) -> None:
     await site.client.must(500, "GET", "a")
     site.origin.faults.outage = "refuses"
     await site.client.must(503, "GET", "b")
-    await site.client.must(503, "POST", f"{STATE}/restore/b")
+    await site.client.must(503, "POST", f"{ORIGINS}/restore?path=b", **AS_ROOT)
     site.origin.faults.outage = None
     await site.operator.stop("n2", "n3")
     await site.client.must(503, "GET", "only-promised")
@@ -191,9 +191,9 @@ async def imports_are_restored(site: IncidentSite) -> None:
     await site.put("deleted")
     await site.delete("deleted")
     for path in ("deleted", "unknown"):
-        await site.client.must(404, "POST", f"{STATE}/restore/{path}")
+        await site.client.must(404, "POST", f"{ORIGINS}/restore?path={path}", **AS_ROOT)
     for path in OLD:
-        await site.client.must(200, "POST", f"{STATE}/restore/{path}")
+        await site.client.must(200, "POST", f"{ORIGINS}/restore?path={path}", **AS_ROOT)
     await site.client.must(404, "HEAD", "/top")
     block = (await site.client.must(200, "GET", "/old?publicAccessBlock")).body
     expect("the kinds of public access that such a bucket blocks", block.count(b">true<"), 4)
@@ -213,7 +213,7 @@ async def foreign_object_is_changed(site: IncidentSite) -> None:
     await site.client.must(204, "DELETE", "/new/k?tagging")
     expect("the origin's tags", tags[key], b"")
     await site.client.must(409, "PUT", "/new/k?acl", x_amz_acl="public-read")
-    await site.client.must(409, "POST", f"{STATE}/restore/new/k")
+    await site.client.must(409, "POST", f"{ORIGINS}/restore?path=new/k", **AS_ROOT)
     await site.client.must(200, "PUT", "/new?versioning", versioning("Enabled").encode())
     await site.client.must(409, "DELETE", "/new/k")
     response = await site.client.must(200, "HEAD", "/new/k")
@@ -393,7 +393,7 @@ async def index_has_gaps(site: IncidentSite) -> None:
     for bucket in ("one", "two", "three", "four"):
         await site.client.create(bucket)
     await site.put("!", "a", "b", "c", size_bytes=1)
-    expect("the index", await site.client.listed(f"{STATE}/index"), [*site.bodies])
+    expect("the index", await site.client.listed("/_/api/v1/archive/index"), [*site.bodies])
 
 
 async def directory_is_changed(site: IncidentSite) -> None:
@@ -412,7 +412,7 @@ async def _next_request(site: IncidentSite, operation: str) -> None:
 
 
 async def _quarantined(site: IncidentSite) -> list[str]:
-    return [each["path"] for each in (await site.client.json(STATE))["refused"]]
+    return [each["path"] for each in (await site.client.shipping())["refused"]]
 
 
 THREE: Final = ClusterShape(slots=2, parts_grace_s=2.0)

@@ -130,7 +130,7 @@ def test_a_recovered_version_that_was_shipped_in_parts_is_verified_after_it_is_r
         Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 140_000)),
         Step(4, "root", "operator:LoseSite"),
         Step(5, "root", "admin:RestoreFromOrigin", path="photos/a"),
-        Step(6, "alice", "archive:Ship", Bucket="photos", Key="a"),
+        Step(6, "root", "admin:ShipToOrigin", path="photos/a"),
     )
 
 

@@ -1,23 +1,20 @@
-"""The native API's URLs below `/archive`. All except the index are aliases of operations in origins.py.
+"""The native API's list of what a node has shipped to origins, `GET /_/api/v1/archive/index`.
 
 Object paths are not normalised, because `a//b` and `a/b` are different keys in S3.
 """
 
-from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import Final, get_args
+from typing import Final
 
 import msgspec
 
-from impl.api.admin.origins import Decision, OfPath, OriginsAdmin, Resolving, ShippingQuery
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
-from impl.api.native.inputs import on_list, on_object
+from impl.api.native.inputs import on_list
 from impl.origin.interface import OriginRecord, ShippingOperations, TieredNode
 from impl.services.registers import Page, visible_page
 
-PREFIX: Final = "/_/api/v1/archive"
+TARGET: Final = "/_/api/v1/archive/index"
 
 
 class Range(msgspec.Struct, frozen=True):
@@ -59,28 +56,16 @@ class IndexResponse(msgspec.Struct, frozen=True):
     is_complete: bool
 
 
-class ArchiveUrls:
-    """The handlers of the URLs below `/_/api/v1/archive` on one node.
+class ShippingIndex:
+    """The handler of `GET /_/api/v1/archive/index` on one node."""
 
-    Shipping and restoring an object need only S3 permissions on that object here, whereas the admin API requires admin
-    permissions.
-    """
-
-    def __init__(self, node: TieredNode, operations: ShippingOperations, admin: OriginsAdmin) -> None:
+    def __init__(self, node: TieredNode, operations: ShippingOperations) -> None:
         self._node = node
         self._operations = operations
-        self._admin = admin
 
     def routes(self) -> tuple[Route, ...]:
-        """Return the routes of all URLs below `/_/api/v1/archive`."""
         may_list = on_list("s3:ListBucketVersions", arguments.raw_prefix)
-        return (
-            Route(PREFIX, {"GET": Operation("origin", self._status)}),
-            Route(PREFIX + "/index", {"GET": Operation("origin_index", self.index, may_list)}),
-            _route("blobs", self._admin.ship, "s3:PutObject"),
-            _route("restore", self._admin.restore, "s3:RestoreObject"),
-            *(_route(decision, partial(self._resolve, decision)) for decision in get_args(Decision)),
-        )
+        return (Route(TARGET, {"GET": Operation("origin_index", self.index, may_list)}),)
 
     async def index(self, request: Request) -> Response:
         """Respond with a page of the shipping records of the paths that this node replicates.
@@ -103,29 +88,6 @@ class ArchiveUrls:
         found, after = await visible_page(read_page, request.bucket, after, limit, self._node.advanced.list_page_paths)
         cursor = None if after is None else arguments.encode_cursor(after)
         return json_response(200, IndexResponse([_item(indexed) for indexed in found], cursor, is_complete))
-
-    async def _status(self, request: Request) -> Response:
-        after = arguments.query_arguments(request.query).get("after", "")
-        return json_response(200, await self._admin.shipping(ShippingQuery(after)))
-
-    async def _resolve(self, decision: Decision, params: OfPath) -> object:
-        return await self._admin.resolve(Resolving(params.path, decision))
-
-
-def _route(verb: str, run: Callable[[OfPath], Awaitable[object]], action: str = "") -> Route:
-    """Return the route of `POST PREFIX/verb/{path}`, which responds with the result of `run` as JSON.
-
-    The caller must be allowed the policy `action` on the object. If `action` is "", a root key is required.
-    """
-    start, name = f"{PREFIX}/{verb}/", f"origin_{verb.replace('-', '_')}"
-
-    async def handle(request: Request) -> Response:
-        return json_response(200, await run(OfPath(arguments.raw_path(request.path.removeprefix(start)))))
-
-    operation = (
-        Operation(name, handle, on_object(start, action, arguments.raw_path)) if action else Operation(name, handle)
-    )
-    return Route(start + ".+", {"POST": operation})
 
 
 def _item(indexed: OriginRecord) -> IndexItem:
