@@ -583,6 +583,13 @@ class ObjectAltered(ObjectRefused):
     """
 
 
+class NewerFormat(ObjectRefused):
+    """The data was written by a later release, in a format that this release cannot read. Nothing was changed."""
+
+    code, status = "NewerFormat", 502
+    remedy = "[Upgrade](../operate/upgrades.md) to the release that wrote the data, or to a later one."
+
+
 class OriginReadOnly(AmberioError):
     """The bucket's exclusive origin is read-only; nothing was written."""
 

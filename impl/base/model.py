@@ -193,6 +193,9 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
         marker: Whether that version is a delete marker.
         content_type_crc32: A checksum of the content type of a put, or 0 for other operations.
         at_ms: The time of the write, raised if necessary to that of the previous write, so that it never decreases.
+            It is 0 for writes of the earliest releases, which did not record it.
+        staged: The name of the write in the label at its origin, if a release before 1.1 sent the body there while it
+            was still arriving. It is empty for all other writes.
     """
 
     write_id: str
@@ -204,6 +207,7 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     marker: bool = False
     content_type_crc32: int = 0
     at_ms: int = 0
+    staged: str = ""
 
     @property
     def is_put(self) -> bool:

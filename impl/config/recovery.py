@@ -39,12 +39,18 @@ class RecoverySettings(Section, frozen=True):
 
 
 class SiteSettings(Section, frozen=True):
-    """The record of the recovery that created this site. `amberio recover` writes this section; keep it unchanged."""
+    """The record of the recovery that created this site. `amberio recover` writes this section; keep what it wrote."""
 
     epoch: Annotated[int, Range(0, 10**5), Agreed()] = 0
     """A number that is higher than that of every site which this one replaces, or 0 if it replaces none."""
     recovered_ms: Annotated[int, Range(0, 2**53)] = 0
     """The time at which the recovery began, in milliseconds since 1970."""
+    signed_since_ms: Annotated[int, Range(0, 2**53)] = 0
+    """The time before which encrypted objects, locks and ACLs at origins count without a signature, in ms since 1970.
+
+    An upgraded or recovered site knows this time. Set it only if objects from before release 1.1 were copied to another
+    origin, or if a new cluster must decrypt them. It never lowers the time that the site has recorded.
+    """
     url: str = ""
     """The origin from which the site was recovered, as `s3://bucket/prefix/`.
 

@@ -10,11 +10,15 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.background import Job
 from impl.base.budget import Budget
+from impl.base.errors import ConfigError, NewerFormat
+from impl.base.formats import require_known
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
 from impl.origin.client.link import Traffic
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin
+from impl.origin.disk.file import FORMAT as CACHE_FORMAT
+from impl.origin.disk.file import format_of as cache_format_of
 from impl.origin.disk.store import SHRINK_BYTES, CacheStore
 from impl.origin.index.index import Index
 from impl.origin.index.replica import IndexReplica
@@ -147,7 +151,10 @@ class Cache(Job):
 
 
 def open_store(context: NodeContext) -> CacheStore:
-    """Return the store for the cache's files, and delete the outdated files that other disks may have."""
+    """Return the store for the cache's files, and delete the outdated files that other disks may have.
+
+    Raises ConfigError if a later release has written the cache.
+    """
     table = context.found_table
     own, node_id = context.settings.cache.directory, context.topology.node_id
     for each in context.directories.serving.values() if own is None and table else ():
@@ -165,4 +172,9 @@ def open_store(context: NodeContext) -> CacheStore:
 
     directory = own or context.first_directory.path
     file, disk = cache_file(directory, node_id), context.environment.disk_at(directory)
+    try:
+        with suppress(OSError):  # the store reports a failing disk
+            require_known(str(file), cache_format_of(file, disk), CACHE_FORMAT)
+    except NewerFormat as error:
+        raise ConfigError(f"{error}, or delete the cache") from None
     return CacheStore(file, disk, context.settings.cache.size_bytes, free_bytes, context.settings.advanced)

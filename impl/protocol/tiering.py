@@ -83,6 +83,9 @@ EVICT_AFTER: Final = STATE_START + "evict-after-ms"
 Its value is 0, or the Unix time in milliseconds until which the version is restored.
 """
 
+UNNAMED: Final = "unnamed"
+"""The `Seen.write` of a label from the earliest releases, whose writes have no time (`Applied.at_ms`) either."""
+
 Way = Literal["put", "delete", "nothing"]
 
 
@@ -91,7 +94,12 @@ def write_of(applied: Applied) -> str:
 
     The checksum distinguishes writes that made the same generation on two paths, or in two clusters of the same name.
     """
-    return f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
+    return applied.staged or f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
+
+
+def names_write(write: str, applied: Applied) -> bool:
+    """Return whether `write`, from a label with the generation of `applied`, can be the name of that write."""
+    return write == write_of(applied) or (write == UNNAMED and not applied.at_ms)
 
 
 def as_ours(head: Head, seen: Seen) -> Seen:
@@ -102,7 +110,7 @@ def as_ours(head: Head, seen: Seen) -> Seen:
     names a write that the head remembers. If the write is too old to be remembered, the label must at least have been
     made for this key.
     """
-    is_recent = any((each.generation, write_of(each)) == (seen.generation, seen.write) for each in head.recent)
+    is_recent = any(each.generation == seen.generation and names_write(seen.write, each) for each in head.recent)
     is_older = len(head.recent) == RECENT_WRITES_MAX and 0 < seen.labelled < head.recent[0].generation
     began = head.blind_since if head.blind_since <= head.generation else 0  # earlier releases kept a time there
     if seen.generation >= began and (is_recent or (is_older and seen.etag != head.origin_etag)):

@@ -49,7 +49,8 @@ from impl.server.quickstart import QuickstartOptions, TrialDirectory
 from impl.server.recover_config import Sections
 from impl.server.services import master_keys
 from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
-from impl.services.recovery.verification import RecoveryCheck, verify
+from impl.services.recovery.store import SiteStore
+from impl.services.recovery.verification import RecoveryCheck, require_no_copy, verify
 from impl.storage.layout import AGREED_SETTINGS
 
 KEY_VARIABLE: Final = "AMBERIO_MASTER_KEY"
@@ -97,6 +98,10 @@ def recover(
     accept_problems: Annotated[
         bool, typer.Option("--accept-problems", help="Go on although some origins, tables or volumes are unreadable.")
     ] = False,
+    trust_unsigned: Annotated[
+        bool,
+        typer.Option("--trust-unsigned", help="Believe all locks, ACLs and encrypted objects that the origin has now."),
+    ] = False,
     as_json: AsJson = False,
 ) -> None:
     """Bring a lost site back from its origin, and serve it.
@@ -125,12 +130,12 @@ def recover(
     is_new = not config and (checks_given_keys or not file.exists())
     draft = _draft(file, wanted if is_new else None, key or ())
     if dry_run:
-        raise typer.Exit(_dry_run(place, draft.settings, as_json))
+        raise typer.Exit(_dry_run(place, draft.settings, as_json, trust_unsigned))
     if not config:
         quickstart.refuse_if_moved(file, draft.settings)
     local = [draft.settings.node(node)] if config else draft.settings.nodes
     used = [disk.path for each in local for disk in each.disks if (disk.path / AGREED_SETTINGS).exists()]
-    found = _resume(place, draft, used[0]) if used else _begin(place, draft, accept_problems)
+    found = _resume(place, draft, used[0]) if used else _begin(place, draft, accept_problems, trust_unsigned)
     epoch = found.epoch if found and not used else draft.settings.site.epoch
     summary = json.dumps({"epoch": epoch}) if as_json else f"This site is already recovered, with the epoch {epoch}"
     if found:
@@ -216,12 +221,12 @@ def _tree(text: str) -> Sections:
     return msgspec.convert(read_yaml(text), Sections)
 
 
-def _begin(place: Location, draft: _Draft, accepts_problems: bool) -> _Found:
-    found = _examine(place, draft.settings, reads_all=False)
+def _begin(place: Location, draft: _Draft, accepts_problems: bool, trusts_unsigned: bool) -> _Found:
+    found = _examine(place, draft.settings, reads_all=False, trusts_unsigned=trusts_unsigned)
     warn(*found.check.problems)
     if found.check.problems and not accepts_problems:
         raise Unrecoverable("nothing was changed; put that right, or do without it by --accept-problems")
-    _configure(draft, found)
+    _configure(draft, found, trusts_unsigned)
     return found
 
 
@@ -236,7 +241,7 @@ def _resume(place: Location, draft: _Draft, disk: Path) -> _Found | None:
     if not (epoch := draft.settings.site.epoch):
         raise ConfigError(f"{disk} has the data of a cluster; recover onto empty disks, such as a new --data")
     try:
-        found = _examine(place, draft.settings, reads_all=False)
+        found = _examine(place, draft.settings, reads_all=False, trusts_unsigned=True)
     except Unrecoverable as error:
         warn(f"warning: {error}")
         return None
@@ -245,9 +250,9 @@ def _resume(place: Location, draft: _Draft, disk: Path) -> _Found | None:
     return found if found.checkpoint.manifest.epoch < epoch else None
 
 
-def _dry_run(place: Location, settings: Settings, as_json: bool) -> int:
+def _dry_run(place: Location, settings: Settings, as_json: bool, trusts_unsigned: bool) -> int:
     try:
-        check = _examine(place, settings, reads_all=True).check
+        check = _examine(place, settings, reads_all=True, trusts_unsigned=trusts_unsigned).check
     except Unrecoverable as error:
         check = RecoveryCheck([str(error)])
     print(_summary(f"A recovery would {'NOT ' if check.problems else ''}work", check, as_json))
@@ -263,7 +268,7 @@ def _summary(title: str, check: RecoveryCheck, as_json: bool, **more: object) ->
     return "\n- ".join(map(printable, (f"{title}:", *check.problems, *through, *check.lines())))
 
 
-def _examine(place: Location, settings: Settings, *, reads_all: bool) -> _Found:
+def _examine(place: Location, settings: Settings, *, reads_all: bool, trusts_unsigned: bool) -> _Found:
     """Read and verify the checkpoint at an origin. Unless `reads_all` is true, only a sample of data is checked.
 
     Raises:
@@ -281,6 +286,9 @@ def _examine(place: Location, settings: Settings, *, reads_all: bool) -> _Found:
             sampler = None if reads_all else environment.random
             # one damaged version must not keep the whole site from coming back
             check = await verify(origin_bucket, prefix, keys, connector.open, sampler, with_versions=reads_all)
+            if not trusts_unsigned:
+                with check.checking():
+                    await require_no_copy(checkpoint, SiteStore(origin_bucket, prefix))
             return _Found(
                 where, checkpoint, check, 1 + max(checkpoint.manifest.epoch, fence.owner.epoch if fence else 0)
             )
@@ -344,13 +352,16 @@ async def _open(connector: Connector, place: Location, settings: Settings) -> tu
     return replace(place, prefix=prefix), origin_bucket, prefix
 
 
-def _configure(draft: _Draft, found: _Found) -> None:
+def _configure(draft: _Draft, found: _Found, trusts_unsigned: bool) -> None:
     """Write the configuration of the new site, and its credentials file if that is missing. Raises ConfigError."""
     saved, place, is_default = found.checkpoint.configuration, found.place, not found.checkpoint.manifest.home.bucket
     sections, left_out = recover_config.client_sections(saved.tree if draft.is_new else {}, _tree(draft.text))
     sections |= recover_config.data_sections(saved.tree, draft.settings, place if is_default else None)
     if draft.settings.site.epoch < found.epoch:
-        sections["site"] = {"epoch": found.epoch, "recovered_ms": node_environment().clock.now_ms()}
+        now_ms = node_environment().clock.now_ms()
+        sections["site"] = {"epoch": found.epoch, "recovered_ms": now_ms}
+        if trusts_unsigned:
+            sections["site"] |= {"signed_since_ms": now_ms}
         if not is_default:
             sections["site"] |= {"url": place.url, "endpoint": place.endpoint_url, "region": place.region}
             sections["site"] |= _required_options(found)

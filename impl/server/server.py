@@ -264,6 +264,7 @@ class Server(Collector):
         imports = (
             tiering.discovery.job(services.buckets.adopt),
             self.import_pass,
+            origins.resolver.site.job(),
             Backfill(context, tiering, requests.reader),
             OnDemandHeads(context, tiering, requests.reader),
         )

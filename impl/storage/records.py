@@ -43,6 +43,9 @@ from impl.storage.watermarks import first_watermark, highest, reset_watermarks
 FIRST: Final = 1
 INCARNATIONS: Final = 2**20
 """The number of incarnation numbers that are set aside for the starts within one disk generation."""
+FIRST_SIGNING_VERSION: Final = 3
+UNSIGNED_PAST: Final = "unsigned past"
+"""The counter that is 1 on disks which have served a cluster version before FIRST_SIGNING_VERSION."""
 
 log = structlog.get_logger(__name__)
 
@@ -64,6 +67,8 @@ class NodeRecords:
         """The cluster version that the node has entered."""
         self.prepared_version = max(disk.state.version for disk in disks.all)
         """The cluster version whose format the disks have; never below `version`."""
+        self.has_unsigned_past = any(_has_unsigned_past(disk.state) for disk in disks.all)
+        """Whether the disks have served a release before 1.1, which may have shipped unsigned labels to origins."""
         self._begun = 0
         self._rounds = max(disk.state.number(ROUNDS) for disk in disks.all)
         for disk in disks.all:
@@ -166,7 +171,9 @@ class NodeRecords:
         incarnation = max(self.incarnation, 1 + max(taken, default=0))
         self.version, self.prepared_version = max(self.version, version), max(self.prepared_version, version)
         versioned = self.version_batch()
-        numbers = {**versioned.numbers, INCARNATION: incarnation}
+        numbers = {**versioned.numbers, INCARNATION: incarnation} | (
+            {UNSIGNED_PAST: 1} if self.has_unsigned_past else {}
+        )
         for disk in self._disks.serving:
             disk.write_before_start(Batch(prune=ALL_EVENTS, numbers=numbers, version=versioned.version))
         self._begun = incarnation
@@ -265,6 +272,11 @@ def next_incarnation(last: int, disk_generation: int) -> int:
     use them to distinguish old reports about this node from new ones.
     """
     return 1 + max(last, (max(disk_generation, FIRST) - FIRST) * INCARNATIONS)
+
+
+def _has_unsigned_past(state: DiskState) -> bool:
+    has_served_earlier = state.number(INCARNATION) and state.number(CLUSTER_VERSION) < FIRST_SIGNING_VERSION
+    return bool(has_served_earlier or state.number(UNSIGNED_PAST))
 
 
 def _versioned(prepared: int, entered: int) -> Batch:

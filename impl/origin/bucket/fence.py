@@ -22,6 +22,7 @@ from impl.base.environment import Clock
 from impl.base.errors import (
     AmberioError,
     Fenced,
+    NewerFormat,
     NotAtOrigin,
     OriginChanged,
     OriginCorrupted,
@@ -31,6 +32,7 @@ from impl.base.errors import (
     OriginUnavailable,
     OriginUnusable,
 )
+from impl.base.formats import format_in, require_known
 from impl.origin.bucket.fence_trace import FenceTrace
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.retries import InDoubt
@@ -41,6 +43,7 @@ from impl.protocol import site_events as events
 from impl.storage.records import NodeRecords
 from impl.tracing.tracer import NoTrace, Tracer
 
+FORMAT: Final = 1
 FENCE_KEY: Final = SITE_START + "fence"
 FENCE_BYTES_MAX: Final = 4096
 WAIT_LEASES: Final = 1.5
@@ -89,16 +92,19 @@ class FenceRecord(msgspec.Struct, frozen=True):
     owner: SiteIdentity
     state: Literal["taking", "held", "released"]
     lease_s: float
+    format: int = FORMAT
 
 
 async def read_fence(origin_bucket: OriginBucket, prefix: str) -> tuple[FenceRecord, str] | tuple[None, None]:
     """Return the content and the ETag of the fence below a prefix, or (None, None) if there is no fence.
 
-    Raises OriginCorrupted if the fence is damaged, and another OriginError if the request fails.
+    Raises OriginCorrupted if the fence is damaged, NewerFormat if a later release has written it, and another
+    OriginError if the request fails.
     """
     try:
         fetched = await origin_bucket.get(prefix + FENCE_KEY, 0, FENCE_BYTES_MAX)
         body = b"".join([chunk async for chunk in fetched.chunks])
+        require_known(prefix + FENCE_KEY, format_in(body), FORMAT)
         return msgspec.json.decode(body, type=FenceRecord), fetched.about.etag
     except NotAtOrigin:
         return None, None
@@ -372,7 +378,9 @@ class OriginFence:
 
     def _note_failure(self, error: OriginError | TimeoutError, waited_s: float) -> None:
         """Record whether a failed read of the fence was an outage, in which write-back may go on."""
-        has_responded = isinstance(error, OriginCorrupted) or (isinstance(error, OriginRefused) and error.reply.status)
+        has_responded = isinstance(error, OriginCorrupted | NewerFormat) or (
+            isinstance(error, OriginRefused) and error.reply.status
+        )
         if has_responded and self.is_unchecked:
             is_denied = isinstance(error, OriginRefused) and error.reply.status == 403
             reason = f"{error}; {PERMISSIONS}" if is_denied else str(error)

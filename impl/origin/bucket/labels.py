@@ -11,6 +11,10 @@ not fit there.
 
 A recovered site needs every object exactly as it was, and so does a site that has evicted the object's register. A
 label therefore also holds all remaining attributes, or refers to a record (`records.py`) if there is no space for them.
+
+A label without `amberio-format` has format 1, of which there are three earlier kinds. The earliest name no write that
+can be checked (`UNNAMED`). Those of bodies that were sent while they arrived (`Applied.staged`) name no size, and their
+objects end with a line that has the sizes of an encrypted body. And ACLs, locks and envelopes may be unsigned.
 """
 
 import binascii
@@ -25,6 +29,7 @@ from zlib import crc32
 import msgspec
 
 from impl.base.errors import InvalidArgument, OriginRefused, OriginUnusable
+from impl.base.formats import UNNUMBERED, require_known
 from impl.base.model import (
     ENVELOPE,
     FOREIGN,
@@ -51,14 +56,17 @@ from impl.origin.bucket.interface import (
     check_headers,
     check_metadata,
 )
-from impl.origin.bucket.signatures import SIGNATURE_CHARS, has_rights
+from impl.origin.bucket.signatures import SIGNATURE_CHARS, needs_signature
 from impl.origin.definition import UNPACKING
 from impl.origin.validation import TAGS_LOST, USER
-from impl.protocol.tiering import EVICT_AFTER, Seen, write_of
+from impl.protocol.tiering import EVICT_AFTER, UNNAMED, Seen, names_write, write_of
 from impl.protocol.versions import ENTRY, has_history, is_register
 
+FORMAT: Final = 2
 ENCRYPTED: Final = "amberio-encrypted"
 """The name of the metadata with the sizes of the plaintext and the ciphertext, and the etag that clients see."""
+_IN_LAST_LINE: Final = "last-line"
+_LAST_LINE_BYTES_MAX: Final = 128
 ENVELOPE_BYTES_MAX: Final = 512 * 1024
 _NUMBER: Final = re.compile("[0-9]{1,18}")
 _LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<etag>[0-9a-f-]{1,64})")
@@ -68,6 +76,7 @@ class Imported(msgspec.Struct, frozen=True):
     """The properties that clients will see of an object that is imported from an origin.
 
     If the object is known to be a version, `name` identifies its body (`records.name_of`), and `version` is its id.
+    `recorded_at_ms` is the origin's Last-Modified of the record that has the rest of the label, or 0 if there is none.
     """
 
     etag: str
@@ -77,6 +86,7 @@ class Imported(msgspec.Struct, frozen=True):
     updated_at_ms: int = 0
     name: str = ""
     version: int = NULL_VERSION
+    recorded_at_ms: int = 0
 
     @property
     def stored_bytes(self) -> int:
@@ -91,7 +101,8 @@ def trailer(head: Head) -> bytes:
     the envelope.
     """
     envelope = "" if is_register(head) else attribute(head.attributes, ENVELOPE)
-    return envelope.encode()
+    has_last_line = envelope and head.recent and head.recent[-1].staged
+    return (f"{envelope}\n{_sizes_and_etag(head)}" if has_last_line else envelope).encode()
 
 
 def object_bytes(head: Head) -> int:
@@ -104,15 +115,16 @@ def is_marked_as(head: Head, about: OriginObject) -> bool:
 
     The result is always true for a head that is shipped without an encryption envelope.
     """
-    return not trailer(head) or about.metadata.get(ENCRYPTED) == _sizes_and_etag(head)
+    return not trailer(head) or about.metadata.get(ENCRYPTED) in (_sizes_and_etag(head), _IN_LAST_LINE)
 
 
 async def imported(origin_bucket: OriginBucket, key: str, about: OriginObject) -> Imported:
     """Return the properties with which an origin's object is imported into the cluster.
 
     This fetches the object's tags, and its envelope if it is encrypted. Real S3 tags take precedence over the tags in
-    the metadata. Raises OriginError if a request fails.
+    the metadata. Raises NewerFormat if a later release has written the label, and OriginError if a request fails.
     """
+    _format_of(about)
     described = await _described(origin_bucket, key, about)
     found = (*attributes(about), *described.attributes)
     if about.has_tags:
@@ -165,10 +177,13 @@ async def _described(origin_bucket: OriginBucket, key: str, about: OriginObject)
     """
     if ENCRYPTED not in about.metadata:
         return Imported(about.etag, about.size_bytes, with_attribute((), ORIGIN_SHA256, about.sha256 or ""))
-    label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
+    if (sizes := about.metadata[ENCRYPTED]) == _IN_LAST_LINE and about.size_bytes > _LAST_LINE_BYTES_MAX:
+        end = await _text_from(origin_bucket, key, about, about.size_bytes - _LAST_LINE_BYTES_MAX)
+        sizes = end.rpartition("\n")[2]
+    label = _LABEL.fullmatch(sizes)
     if label is None or not 0 < about.size_bytes - int(label["stored"]) <= ENVELOPE_BYTES_MAX:
         return Imported(about.etag, about.size_bytes, ((ENVELOPE, ""),))
-    envelope = await _text_from(origin_bucket, key, about, int(label["stored"]))
+    envelope = (await _text_from(origin_bucket, key, about, int(label["stored"]))).partition("\n")[0]
     attributes = ((ENVELOPE, envelope), (STORED_BYTES, label["stored"]), (ORIGIN_ETAG, about.etag))
     return Imported(label["etag"], int(label["size"]), attributes)
 
@@ -182,6 +197,8 @@ def _sizes_and_etag(head: Head) -> str:
     return f"{head.size_bytes} {head.stored_bytes} {head.etag}"
 
 
+NUMBER: Final = "amberio-format"
+"""The metadata name for the number of the label's format."""
 CLUSTER: Final = "amberio-cluster"
 """The metadata name for the site that shipped an object, in the format of `site_name`."""
 GENERATION: Final = "amberio-generation"
@@ -237,11 +254,11 @@ _CHECKSUM: Final = re.compile(
 _CHECKSUM_START: Final = "x-amz-checksum-"
 _OF_WHOLE_BODY: Final = ("x-amz-checksum-type", "FULL_OBJECT")
 SIGNATURE: Final = "amberio-signature"
-"""The metadata name for the label's signature, which an object with an ACL or a lock has (signatures.py)."""
+"""The metadata name for the label's signature, if the object needs one (signatures.py)."""
 SHIP_CHARS_MAX: Final = 128
 OURS: Final = frozenset(
-    (CHECKSUM, CLUSTER, GENERATION, SHIP, ETAG, WRITE, KEY, VERSION, LINK, EXACT, ENCRYPTED, SIGNATURE, *KEPT, *RIGHTS)
-)
+    (NUMBER, CLUSTER, GENERATION, SHIP, ETAG, WRITE, KEY, VERSION, LINK, EXACT, ENCRYPTED, SIGNATURE, CHECKSUM)
+).union(KEPT, RIGHTS)
 _ENCODED_WORDS: Final = re.compile(r"=\?[!-~]+\?=(?: +=\?[!-~]+\?=)*")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 
@@ -261,8 +278,7 @@ def label(
         key: The object's key at the origin.
         signature: The signature of the object's ACL and lock, or "".
     """
-    metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
-    metadata |= {WRITE: _write(head), KEY: _checksum(key)}
+    metadata = _common(head, site, ship, key) | {ETAG: quote(head.etag or ""), WRITE: _write(head)}
     if signature:
         metadata[SIGNATURE] = signature
     if trailer(head):
@@ -282,7 +298,9 @@ def needs_record(head: Head, site: str, with_checksum: bool) -> bool:
     """
     if head.deleted or is_register(head):
         return False
-    signature = "0" * SIGNATURE_CHARS if has_rights(head) else ""
+    if head.recent[-1].staged:  # An upload that was begun with such a write refers to a record.
+        return True
+    signature = "0" * SIGNATURE_CHARS if needs_signature(head) else ""
     return label(head, site, "0" * SHIP_CHARS_MAX, with_checksum, signature=signature).metadata.get(EXACT) == _IN_RECORD
 
 
@@ -296,7 +314,7 @@ def record_label(head: Head, site: str, ship: str, link: str, *, key: str) -> Ob
 
     `link` is the record's `Record.link`, or "". The other arguments are as in `label`.
     """
-    metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, KEY: _checksum(key)}
+    metadata = _common(head, site, ship, key)
     metadata |= {WRITE: f"{write_of(head.recent[-1])}-{_ANY_SIZE}", VERSION: records.name_of(head)}
     return ObjectLabel(CONTENT_TYPE, metadata | ({LINK: link} if link else {}))
 
@@ -304,6 +322,25 @@ def record_label(head: Head, site: str, ship: str, link: str, *, key: str) -> Ob
 def body_label(head: Head) -> ObjectLabel:
     """Return the metadata of the separate object that holds the large body of a version."""
     return ObjectLabel(CONTENT_TYPE, {VERSION: records.name_of(head)})
+
+
+def _common(head: Head, site: str, ship: str, key: str) -> dict[str, str]:
+    return {NUMBER: str(FORMAT), CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, KEY: _checksum(key)}
+
+
+def _format_of(about: OriginObject) -> int:
+    """Return the format of an object's label, or raise NewerFormat if a later release has written it."""
+    text = about.metadata.get(NUMBER, "")
+    found = int(text) if CLUSTER in about.metadata and _NUMBER.fullmatch(text) else UNNUMBERED
+    require_known(f"the label of {about.key}", found, FORMAT)
+    return found
+
+
+def _write_in(about: OriginObject) -> tuple[str, str]:
+    """Return the name of the write that has made an object, and the object's size, as its label states them."""
+    write, hyphen, size = about.metadata.get(WRITE, "").partition("-")
+    is_earliest = _format_of(about) == UNNUMBERED and not hyphen and KEY not in about.metadata
+    return (UNNAMED, _ANY_SIZE) if is_earliest else (write, size)
 
 
 def _label(metadata: dict[str, str], content_type: str, attributes: dict[str, str], with_checksum: bool) -> ObjectLabel:
@@ -363,28 +400,35 @@ def _epoch(site: str) -> int:
     return int(text) if _NUMBER.fullmatch(text) else 0
 
 
-def body_id_in(about: OriginObject) -> str:
-    """Return the `body_id` of the head from which an origin's object was shipped, according to its metadata."""
-    write = about.metadata.get(WRITE, "").partition("-")[0]
-    return f"{write}-{about.size_bytes} {about.metadata.get(GENERATION)}"
+def has_first_format(about: OriginObject) -> bool:
+    """Return whether an origin's object has a label of format 1. Raises NewerFormat like `seen`."""
+    return CLUSTER in about.metadata and _format_of(about) == UNNUMBERED
+
+
+def has_body(about: OriginObject, wanted: str) -> bool:
+    """Return whether an origin's object was shipped from the head with the `body_id` `wanted`, by its metadata."""
+    write, _, rest = wanted.partition("-")
+    return write in (_write_in(about)[0], UNNAMED) and rest == f"{about.size_bytes} {about.metadata.get(GENERATION)}"
 
 
 def body_id(head: Head) -> str:
     """Return an identifier for the object that shipping this head creates at the origin.
 
-    It takes the place of the origin's ETag, which is not recorded. `body_id_in` reads it from an object's metadata.
+    It takes the place of the origin's ETag, which is not recorded. `has_body` compares it with an object's metadata.
     """
-    return f"{_write(head)} {head.generation}"
+    is_named = not (head.recent and names_write(UNNAMED, head.recent[-1]))
+    return f"{_write(head) if is_named else f'{UNNAMED}-{object_bytes(head)}'} {head.generation}"
 
 
 def seen(about: OriginObject, site: str) -> Seen:
     """Parse the metadata of an origin's object into a `Seen`, which says which site and write have shipped it.
 
     `site` is this site's name. An object that anyone else has written, even another cluster, gets the generation 0.
+    Raises NewerFormat if a later release has written the label.
     """
     metadata = about.metadata
     generation = metadata.get(GENERATION, "")
-    write, _, size = metadata.get(WRITE, "").partition("-")
+    write, size = _write_in(about)
     is_intact = CLUSTER in metadata and size in (str(about.size_bytes), _ANY_SIZE)
     if not is_intact or not _NUMBER.fullmatch(generation):
         return Seen(True, 0, about.etag, modified_at_ms=about.modified_at_ms)

@@ -21,6 +21,7 @@ from zlib import crc32
 import msgspec
 
 from impl.base.errors import OriginCorrupted
+from impl.base.formats import format_in, require_known
 from impl.base.model import (
     FOREIGN,
     INLINE_BODY_BYTES_MAX,
@@ -39,11 +40,12 @@ from impl.origin.definition import RESERVED
 from impl.protocol import versions
 
 Folder = Literal["versions", "bodies", "displaced", "deleted"]
+FORMAT: Final = 2
 DEFAULT_ATTACHMENT: Final = "default"
 LABELS: Final = RESERVED + "labels/"
 RECORD_BYTES_MAX: Final = 4 * 1024 * 1024
-LOCAL: Final = frozenset((ORIGIN_ETAG, ORIGIN_PARTS, ORIGIN_SHA256, FOREIGN, versions.ENTRY))
-"""The attributes that mean nothing to another site."""
+LOCAL: Final = frozenset((ORIGIN_ETAG, ORIGIN_PARTS, ORIGIN_SHA256, FOREIGN, versions.ENTRY, ":copied-from"))
+"""The attributes that mean nothing to another site. The last occurs only in heads of releases before 1.1."""
 _NULL: Final = "-null"
 
 
@@ -54,7 +56,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     (impl/protocol/versions.py). Each is 0 where it does not apply. `marker` is true for a delete marker.
     """
 
-    format: Literal[1] = 1
+    format: int = FORMAT
     path: str
     id: int
     position: int
@@ -73,7 +75,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     If there is a link, the origin has no other copy of a large body.
     """
     signature: str = ""
-    """The signature of this record, if the version has an ACL or a lock (signatures.py)."""
+    """The signature of this record, if the version needs one (signatures.py)."""
 
     @property
     def parts(self) -> tuple[PartRef, ...]:
@@ -133,16 +135,18 @@ def encode(record: Record, body: bytes = b"") -> bytes:
 def decode(key: str, content: bytes) -> tuple[Record, bytes]:
     """Parse the content of a record's object, and return the record and its inline body, which may be empty.
 
-    `key` is used only in messages. Raises OriginCorrupted if the content is damaged or has an unknown format.
+    `key` is used only in messages. Raises OriginCorrupted if the content is damaged, and NewerFormat if a later
+    release has written it.
     """
     checked, newline, digest = content.rpartition(b"\n")
     if hashlib.sha256(checked + newline).hexdigest().encode() != digest:
         raise OriginCorrupted(f"the record {key} is damaged; restore it at the origin, or delete it to give it up")
     body, _, text = checked.rpartition(b"\n")
+    require_known(f"the record {key}", format_in(text), FORMAT)
     try:
         record = msgspec.json.decode(text, type=Record)
     except msgspec.DecodeError as error:
-        raise OriginCorrupted(f"the record {key} has an unknown format ({error}); use a newer release") from None
+        raise OriginCorrupted(f"the record {key} is malformed ({error}); delete it to give it up") from None
     if record.signature and body and not _has_digests(body, record.parts):
         raise OriginCorrupted(f"the record {key} has another body than was signed; restore it, or delete it")
     return record, body

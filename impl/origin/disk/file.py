@@ -24,18 +24,22 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from enum import IntEnum
 from itertools import chain, islice
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import apsw
 import msgspec
 import xxhash
 
+from impl.base.environment import Disk
 from impl.origin.disk.extents import ExtentFiles, checksums_of, disk_bytes
 from impl.origin.disk.pins import ChangeLog, PinSpace, Reservation
 from impl.protocol.cache import Entry
 from impl.protocol.key_ranges import KeyRange, below, only
 from impl.protocol.pins import keys_of, merged
 
+FORMAT: Final = 2
+"""The file's `user_version`. The schema and the constructor also convert the formats 0 and 1."""
 FILE_PAGE_BYTES: Final = 8192
 LOG_BYTES: Final = 8 * 1024 * 1024
 """The size at which SQLite's write-ahead log is checkpointed. A single transaction may exceed it."""
@@ -146,6 +150,15 @@ _UNHELD: Final = f"iif(start < 0, {_Queue.INDEX:d}, {_Queue.MAIN:d})"
 _decode_entry: Final = msgspec.msgpack.Decoder(Entry).decode
 
 
+def format_of(file: Path, disk: Disk) -> int:
+    """Return the format of a cache's file, or 0 if there is no such database. Raises OSError.
+
+    The number is read from SQLite's header, because opening a database can change it.
+    """
+    header = disk.read(file, range(64)) if disk.size_bytes(file) else b""
+    return int.from_bytes(header[60:]) if header.startswith(b"SQLite format 3\0") else 0
+
+
 def held_size_bytes(key: str, length: int) -> int:
     """Return the space that a pin is charged for a block. It allows for the unused rest of a page of the disk."""
     return length + min(length, FILE_PAGE_BYTES // 2) + 2 * (len(key.encode()) + ROW_BYTES)
@@ -176,6 +189,7 @@ class CacheFile:
         with connection:
             self._execute(_SCHEMA)
             self._execute(f"update items set queue = {_UNHELD} where queue in ({_FORMER_QUEUES})")
+            is_earlier = connection.pragma("user_version") < FORMAT
         connection.create_scalar_function("is_pinned", self._is_pinned_row)
         last = "select coalesce(max(position), 0) from items where queue = ?"
         self._position = max(self._value(last, queue) for queue in _Queue)
@@ -195,6 +209,8 @@ class CacheFile:
         self._measure()
         self._has_unsynced_removal = True  # The last process may have been killed before it could sync.
         self.sync_removals()
+        if is_earlier:  # `format_of` does not read the log.
+            connection.wal_checkpoint()
 
     def usage(self, origin: str) -> Usage:
         """Return the cached and the pinned bytes of the origin with this id."""
@@ -258,7 +274,7 @@ class CacheFile:
         """Sync the file if a power cut could bring back a deleted or evicted entry (MustSync in Cache.tla)."""
         if self._has_unsynced_removal:
             self._connection.pragma("synchronous", "full")
-            self._execute("pragma user_version = 1")  # An empty transaction would sync nothing.
+            self._execute(f"pragma user_version = {FORMAT}")  # An empty transaction would sync nothing.
             self._connection.pragma("synchronous", "normal")
             self._has_unsynced_removal = self._has_unsynced_hold = False
 

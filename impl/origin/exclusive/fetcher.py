@@ -212,7 +212,7 @@ async def _open(tier: OriginTier, body: Body, start: int, stop: int) -> Fetched:
         return await tier.get_body(body.path, body.etag, body.size_bytes, range(start, stop))
     if_match = None if body.is_labelled else body.etag
     fetched = await tier.origin_bucket.get(tier.key_of(body.path), start, stop, if_match=if_match)
-    if body.etag != (labels.body_id_in(fetched.about) if body.is_labelled else fetched.about.etag):
+    if not (labels.has_body(fetched.about, body.etag) if body.is_labelled else body.etag == fetched.about.etag):
         raise OriginChanged(f"{body.path!r} was replaced")
     return fetched
 
@@ -221,7 +221,8 @@ async def _verify_version(tier: OriginTier, path: str, head: Head) -> None:
     about, record, _ = await tier.read_record(tier.key_of(path))
     if not record.signature and not has_rights(head):  # An import has ignored the unsigned rights.
         record = replace(record, attributes=without_rights(record.attributes))
-    if replace(record, digests=(), link="", signature="") != replace(records.record_of(path, head), digests=()):
+    own = replace(records.record_of(path, head), format=record.format, digests=())
+    if replace(record, digests=(), link="", signature="") != own:
         raise OriginCorrupted(f"{about.key} is not the record of this version")
     if records.is_separate(head.stored_bytes):
         fetched = await tier.get_body(path, record.name, head.stored_bytes, range(head.stored_bytes))

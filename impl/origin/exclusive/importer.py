@@ -38,7 +38,7 @@ from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import PAGE_MAX, OriginObject
 from impl.origin.bucket.records import Record
-from impl.origin.bucket.signatures import has_rights
+from impl.origin.bucket.signatures import needs_signature
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginTier
@@ -182,7 +182,9 @@ class Importer:
                 return ""
         if not is_time(record.updated_at_ms) or (record.etag and not is_etag(record.etag)):
             raise OriginCorrupted(f"the record {key} has an invalid time or ETag; delete it at the origin")
-        attributes = valid_attributes(await self._resolver.site.authenticated(name, record, record.signature))
+        site = self._resolver.site
+        genuine = await site.authenticated(name, record, record.signature, about.modified_at_ms, is_own=True)
+        attributes = valid_attributes(genuine)
         record = replace(record, content_type=valid_content_type(record.content_type), attributes=attributes)
         change = _import_of(record, body if (with_body and body) or not record.digests else None)
         try:
@@ -255,7 +257,7 @@ class Importer:
 async def checked(
     site: SiteRegister, tier: OriginTier, path: str, about: OriginObject, found: labels.Imported
 ) -> labels.Imported:
-    """Return the properties of an object to import, without invalid values and without an unsigned ACL or lock.
+    """Return the properties of an object to import, without invalid values and without any that may be forged.
 
     Raises NoQuorum if the key that verifies signatures cannot be read.
     """
@@ -266,11 +268,14 @@ async def checked(
         updated_at_ms=found.updated_at_ms if is_time(found.updated_at_ms) else about.modified_at_ms,
         attributes=valid_attributes(found.attributes),
     )
-    if not has_rights(valid):
+    if not needs_signature(valid):
         return valid
     is_edited = not about.encryption.startswith(KMS) and tier.has_other_bytes(about.etag, valid.etag, valid.attributes)
     signature = "" if is_edited else about.metadata.get(labels.SIGNATURE, "")
-    return replace(valid, attributes=await site.authenticated(path, valid, signature))
+    seen, written_ms = labels.seen(about, site.name), max(about.modified_at_ms, found.recorded_at_ms)
+    is_own = (bool(seen.labelled) or seen.is_inherited) and tier.origin.exclusive_since_ms <= about.modified_at_ms
+    genuine = await site.authenticated(path, valid, signature, written_ms, is_own=is_own and not is_edited)
+    return replace(valid, attributes=genuine)
 
 
 async def described(tier: OriginTier, path: str, about: OriginObject, site: str) -> labels.Imported:
@@ -281,15 +286,16 @@ async def described(tier: OriginTier, path: str, about: OriginObject, site: str)
 
     The object's metadata may be forged, so pass the result to `checked`. Raises OriginError if a request fails.
     """
-    seen, record = labels.seen(about, site), None
+    seen, record, recorded_at_ms = labels.seen(about, site), None, 0
     is_own = bool(seen.labelled) and not seen.name and tier.may_be_own(about.modified_at_ms)
     if (seen.is_inherited or is_own) and seen.record:
         with suppress(NotAtOrigin):  # a late request has brought back a replaced object
-            _, record, _ = await tier.read_record(tier.label_key(path, seen.record))
+            stored, record, _ = await tier.read_record(tier.label_key(path, seen.record))
+            recorded_at_ms = stored.modified_at_ms
     found = await labels.imported(tier.origin_bucket, about.key, about)
     if not (seen.is_inherited or is_own):
         return labels.as_foreign(found, about)
-    shipped = labels.as_shipped(found, about, record)
+    shipped = replace(labels.as_shipped(found, about, record), recorded_at_ms=recorded_at_ms)
     if seen.is_inherited:
         return shipped
     is_edited = tier.has_other_bytes(about.etag, shipped.etag, shipped.attributes)

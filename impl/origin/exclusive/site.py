@@ -1,12 +1,14 @@
-"""This site's identity, which its fences name, how far its recovery is, and the key that signs its labels."""
+"""This site's identity, which its fences name, how far its recovery is, and how and since when it signs its labels."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final
 
 import msgspec
 
-from impl.base.errors import AmberioError, Fenced, NotReady, OriginThrottled
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError, Fenced, NoQuorum, NotReady, OriginThrottled
 from impl.base.model import CONTROL_START, Attributes, Head, is_version
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
@@ -14,7 +16,14 @@ from impl.origin.bucket.fence import Inspection, OriginFence, SiteIdentity
 from impl.origin.bucket.fence_trace import RECOVERY
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.records import record_of
-from impl.origin.bucket.signatures import Signable, has_rights, is_signed, signature_of, without_rights
+from impl.origin.bucket.signatures import (
+    Signable,
+    is_signed,
+    needs_signature,
+    signature_of,
+    without_rights,
+    without_unbound,
+)
 from impl.origin.definition import Origin
 from impl.protocol.operations import Condition
 from impl.protocol.site_events import OpenSite
@@ -26,6 +35,20 @@ LABEL_KEY_PATH: Final = CONTROL_START + "label-key"
 The register is in the sealed checkpoint, so a successor inherits it, and a rotation of master keys need not ship any
 label again.
 """
+SIGNED_SINCE_PATH: Final = CONTROL_START + "signed-since"
+"""The path of the register with the site's `SignedSince`. It is in the sealed checkpoint too."""
+AGAIN_S: Final = 0.2
+
+
+class SignedSince(msgspec.Struct, frozen=True):
+    """The times from which a site and its predecessors have signed all rights, and all unbound envelopes.
+
+    What an origin has had since before then is imported without a signature. A writer at the origin cannot choose an
+    object's Last-Modified, so a copy or an altered label is newer. Both times are 0 for a site that has always signed.
+    """
+
+    rights_ms: int = 0
+    envelopes_ms: int = 0
 
 
 class SiteRecord(msgspec.Struct, frozen=True):
@@ -41,6 +64,7 @@ class SiteRegister:
     def __init__(self, context: NodeContext, node: ObjectNode) -> None:
         self._context = context
         self._node = node
+        self.name = context.site_name
         self._epoch = context.settings.site.epoch
         self._identity: SiteIdentity | None = None
         self._label_key = b""
@@ -145,22 +169,96 @@ class SiteRegister:
         return chosen
 
     async def sign(self, path: str, head: Head) -> str:
-        """Return the signature that is shipped with a head to authenticate its ACL and lock, or "" if it has none.
+        """Return the signature that is shipped with a head, or "" if the head needs none.
 
         Raises the errors of `create_label_key`.
         """
-        if not has_rights(head):
+        if not needs_signature(head):
             return ""
         return signature_of(await self.create_label_key(), path, record_of(path, head) if is_version(path) else head)
 
-    async def authenticated(self, path: str, version: Signable, signature: str) -> Attributes:
-        """Return a version's attributes, without its ACL and lock unless this site or a predecessor signed them.
+    async def authenticated(
+        self, path: str, version: Signable, signature: str, written_ms: int, *, is_own: bool
+    ) -> Attributes:
+        """Return a version's attributes, without the ACL, lock or unbound envelope that anybody could have forged.
 
-        Raises NoQuorum if the signing key cannot be read.
+        These count if this site or a predecessor has signed them, or if they are older than `SignedSince`. Raises the
+        errors of reading and writing a register, such as NoQuorum.
+
+        Args:
+            written_ms: The origin's latest Last-Modified of the objects from which the attributes come.
+            is_own: Whether the label claims that this site or a predecessor has shipped it during this attachment.
         """
-        if signature and is_signed(await self._read_label_key(), path, version, signature):
+        if not needs_signature(version):
             return version.attributes
-        return without_rights(version.attributes)
+        key = await self._read_label_key() if signature else b""
+        if is_signed(key, path, version, signature):
+            return version.attributes
+        since = await self.signed_since()
+        attributes = version.attributes if 0 < written_ms < since.envelopes_ms else without_unbound(version.attributes)
+        if (is_own and 0 < written_ms < since.rights_ms) or is_signed(
+            key, path, version, signature, covers_envelope=False
+        ):
+            return attributes
+        return without_rights(attributes)
+
+    async def signed_since(self) -> SignedSince:
+        """Return the times since which this site signs, and first record them if its disks or settings call for that.
+
+        Raises the errors of reading and writing a register, such as NoQuorum.
+        """
+        if self._epoch:  # the predecessor's record is restored first
+            await self.may_take.wait()
+        if self._context.store.records.has_unsigned_past:
+            await self.begin_signing()
+        while True:
+            head = await self._node.head(SIGNED_SINCE_PATH)
+            found = signed_since_in(head.body if head else None)
+            set_ms = min(self._context.settings.site.signed_since_ms, self._context.clock.now_ms())
+            if set_ms <= found.rights_ms:
+                return found
+            wanted = SignedSince(set_ms, max(set_ms, found.envelopes_ms))
+            unchanged = Condition("generation_is", generation=head.generation if head else 0)
+            if await self._write_signed_since(wanted, unchanged):
+                return wanted
+
+    def job(self) -> Job | None:
+        """Return the job that records `SignedSince` as soon as there is a quorum, or None if there is no need.
+
+        Until it is recorded, a forged label at an origin would count as one from before the upgrade.
+        """
+        context, is_done = self._context, False
+
+        async def record() -> None:
+            nonlocal is_done
+            with suppress(NoQuorum, NotReady):  # the usual state of a cluster that is starting
+                await self.signed_since()
+                is_done = True
+
+        async def wait() -> None:
+            await (asyncio.get_running_loop().create_future() if is_done else context.clock.sleep(AGAIN_S))
+
+        is_needed = context.store.records.has_unsigned_past or context.settings.site.signed_since_ms
+        return BackgroundTask("beginning to sign", record, wait, waits_first=False) if is_needed else None
+
+    async def begin_signing(self) -> None:
+        """Record that whatever the origins have now may be unsigned, unless a `SignedSince` is already recorded.
+
+        Call this as soon as the cluster runs on data or a checkpoint from before release 1.1. Some of those releases
+        have signed rights, namely since they created the key. Raises NoQuorum, and the other errors of a write.
+        """
+        if await self._node.head(SIGNED_SINCE_PATH) is None:
+            key = await self._node.head(LABEL_KEY_PATH)
+            now_ms = self._context.clock.now_ms()
+            times_ms = min(now_ms, key.updated_at_ms) if key else now_ms, now_ms
+            # S3 rounds Last-Modified down to a second, which must not make a later write look earlier.
+            since = SignedSince(*(each - each % 1000 for each in times_ms))
+            await self._write_signed_since(since, Condition("absent"))
+
+    async def _write_signed_since(self, since: SignedSince, condition: Condition) -> bool:
+        body = msgspec.json.encode(since)
+        written = await self._node.put(SIGNED_SINCE_PATH, body, condition=condition, write_id=None, content_type="")
+        return written.outcome != "refused"
 
     async def _read_label_key(self) -> bytes:
         if self._epoch:  # the predecessor's key is restored first
@@ -172,3 +270,8 @@ class SiteRegister:
     async def _write(self, record: SiteRecord, condition: Condition) -> None:
         body = msgspec.json.encode(record)
         await self._node.put(SITE_PATH, body, condition=condition, write_id=None, content_type="")
+
+
+def signed_since_in(body: bytes | None) -> SignedSince:
+    """Return the times in the body of the register SIGNED_SINCE_PATH. None stands for a site that has always signed."""
+    return msgspec.json.decode(body, type=SignedSince) if body else SignedSince()

@@ -7,14 +7,14 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
-from impl.base.errors import OriginCorrupted
-from impl.base.model import Head
+from impl.base.errors import NewerFormat, OriginCorrupted
+from impl.base.model import ENVELOPE, Attributes, Head
 from impl.origin.bucket import records
 from impl.origin.bucket.interface import OriginObject
-from impl.origin.bucket.labels import SIGNATURE, Imported
+from impl.origin.bucket.labels import CLUSTER, GENERATION, SIGNATURE, Imported
 from impl.origin.bucket.signatures import ACL, is_signed, signature_of
 from impl.origin.exclusive.importer import checked
-from impl.origin.exclusive.site import SiteRegister
+from impl.origin.exclusive.site import SignedSince, SiteRegister
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.shared.misses import object_headers
 from impl.origin.validation import TAGS_LOST, valid_attributes
@@ -79,7 +79,7 @@ def test_a_label_gives_a_right_only_if_it_is_signed_and_on_the_same_bytes(right:
         about = OriginObject("k", 5, origin_etag, 0, "", metadata, None, encryption=encryption)
         return right in asyncio.run(checked(site, tier, "b/k", about, labelled)).attributes
 
-    site = Mock(_read_label_key=AsyncMock(return_value=b"key"))
+    site = Mock(_read_label_key=AsyncMock(return_value=b"key"), signed_since=AsyncMock(return_value=SignedSince()))
     site.authenticated = partial(SiteRegister.authenticated, site)
     tier = OriginTier(Mock(may_have_md5_etags=True), "b", Mock(), Mock(), Mock())
     labelled = Imported("a" * 32, 5, (right,))
@@ -87,6 +87,52 @@ def test_a_label_gives_a_right_only_if_it_is_signed_and_on_the_same_bytes(right:
     assert not is_imported(replace(labelled, attributes=()), labelled.etag)
     assert not is_imported(labelled, "b" * 32)
     assert is_imported(labelled, "b" * 32, "aws:kms")
+
+
+UNBOUND = (ENVELOPE, '{"method":{"mode":"AES256"},"wrapped_key":"key"}')
+VOID = (ENVELOPE, '{"method":{"mode":"AES256"},"wrapped_key":"key","binding":"AA=="}')
+LOCK = (":lock", ",0,ON")
+
+
+@pytest.mark.parametrize(
+    ("written_ms", "is_own", "signed", "expected"),
+    [
+        (999, True, None, (LOCK, UNBOUND)),
+        (999, False, None, (UNBOUND,)),
+        (1000, True, None, (UNBOUND,)),
+        (2000, True, None, (VOID,)),
+        (0, True, None, (VOID,)),
+        (2000, True, (LOCK,), (LOCK, VOID)),
+        (1000, True, (LOCK,), (LOCK, UNBOUND)),
+        (2000, False, (LOCK, UNBOUND), (LOCK, UNBOUND)),
+    ],
+)
+def test_a_lock_or_an_unbound_envelope_counts_only_if_it_is_signed_or_older_than_signing(
+    written_ms: int, is_own: bool, signed: Attributes | None, expected: Attributes
+) -> None:
+    since = SignedSince(rights_ms=1000, envelopes_ms=2000)
+    site = Mock(_read_label_key=AsyncMock(return_value=b"key"), signed_since=AsyncMock(return_value=since))
+    signature = signature_of(b"key", "b/k", Imported("etag", 5, signed)) if signed else ""
+    version = Imported("etag", 5, (LOCK, UNBOUND))
+    assert (
+        asyncio.run(SiteRegister.authenticated(site, "b/k", version, signature, written_ms, is_own=is_own)) == expected
+    )
+
+
+def test_a_label_whose_record_was_rewritten_is_as_new_as_that_record() -> None:
+    site = Mock(signed_since=AsyncMock(return_value=SignedSince(1000, 1000)))
+    site.name, site.authenticated = "site", partial(SiteRegister.authenticated, site)
+    tier = OriginTier(Mock(exclusive_since_ms=0), "b", Mock(), Mock(), Mock())
+    about = OriginObject("k", 5, "etag", 500, "", {CLUSTER: "site", GENERATION: "1"}, None)
+    for recorded_at_ms, expected in ((500, (LOCK,)), (1000, ())):
+        found = Imported("etag", 5, (LOCK,), recorded_at_ms=recorded_at_ms)
+        assert asyncio.run(checked(site, tier, "b/k", about, found)).attributes == expected
+
+
+def test_a_record_of_a_later_release_is_not_called_damaged() -> None:
+    record = records.record_of("b/k", Head(1, False, "etag", 4, "", 0, b"body", (), ()))
+    with pytest.raises(NewerFormat):
+        records.decode("k", records.encode(replace(record, format=records.FORMAT + 1)))
 
 
 def test_the_signature_of_a_record_covers_all_of_it_and_its_body() -> None:

@@ -2,6 +2,9 @@
 
 The envelope is an attribute of the object's version, so it is replicated, replaced and deleted together with the body.
 This module does no I/O.
+
+Format 1 may lack a binding to the object's name. So that no envelope of format 2 can be passed off as such a one, the
+two formats derive different keys from the same secret.
 """
 
 import hmac
@@ -12,11 +15,13 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, AESSIV
 
 from impl.base.errors import BadEnvelope, BadSeal
+from impl.base.formats import UNNUMBERED, format_in, require_known
 from impl.base.model import ENVELOPE, STORED_BYTES, Attributes
 from impl.services.encryption.frames import SegmentRun, stored_bytes
 
 Mode = Literal["AES256", "aws:kms", "customer"]
 """The kind of server-side encryption: "AES256" is SSE-S3, "aws:kms" is SSE-KMS, and "customer" is SSE-C."""
+FORMAT: Final = 2
 SEGMENTS_MAX: Final = 10_000
 _BINDING_BYTES: Final = 16
 
@@ -47,6 +52,16 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     layout: tuple[SegmentRun, ...] = ()
     private: bytes = b""
     binding: bytes = b""
+    format: int = UNNUMBERED
+
+    def is_for(self, secret: bytes, path: str) -> bool:
+        """Return whether the envelope, whose data key is `secret`, may be opened for the object at `path`.
+
+        An envelope of format 1 without a binding opens under any name. One from an origin is therefore imported only
+        if it is known to be genuine (impl/origin/bucket/signatures.py).
+        """
+        is_unbound = self.format == UNNUMBERED and not self.binding
+        return is_unbound or hmac.compare_digest(self.binding, binding_of(secret, path))
 
     @property
     def size_bytes(self) -> int:
@@ -65,6 +80,7 @@ def envelope_of(attributes: Attributes) -> Envelope | None:
 
     Raises:
         BadEnvelope: The envelope is malformed.
+        NewerFormat: A later release has written the envelope.
     """
     for name, value in attributes:
         if name == ENVELOPE:
@@ -87,6 +103,7 @@ def _decoded(text: str) -> Envelope:
 
     The text is untrusted, because the envelope of an imported object comes from the origin.
     """
+    require_known("the envelope of an encrypted object", format_in(text), FORMAT)
     try:
         envelope = msgspec.json.decode(text, type=Envelope)
     except (msgspec.DecodeError, RecursionError):
@@ -106,8 +123,8 @@ class DataKey:
 
     def __init__(self, envelope: Envelope, secret: bytes) -> None:
         self.envelope = envelope
-        self.cipher = AESGCM(hmac.digest(secret, b"frames", "sha256"))
-        self._secret = secret
+        self._secret = secret if envelope.format == UNNUMBERED else hmac.digest(secret, b"format 2", "sha256")
+        self.cipher = AESGCM(hmac.digest(self._secret, b"frames", "sha256"))
 
     @property
     def hides_digests(self) -> bool:

@@ -1,7 +1,6 @@
 """Envelope encryption: each version has a random data key, which a master key, Vault, or the client's key wraps."""
 
 import hashlib
-import hmac
 import re
 from collections.abc import Iterable
 from functools import partial
@@ -20,7 +19,7 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import SEALED
 from impl.keys.vault import Vault
 from impl.node.interface import BodySource, ObjectNode, StoreBody
-from impl.services.encryption.envelope import DataKey, Envelope, Method, binding_of, envelope_of
+from impl.services.encryption.envelope import FORMAT, DataKey, Envelope, Method, binding_of, envelope_of
 from impl.services.encryption.frames import runs_of
 from impl.services.encryption.streams import Content, Encrypting
 from impl.services.rules.bucket import Bucket
@@ -60,7 +59,7 @@ class Encryption:
             secret, wrapped = await self._vault.new_key(name, _purpose(method))
         else:
             raise NoSuchMasterKey(f"there is no key {name!r} in encryption.keys")
-        return DataKey(Envelope(method, wrapped, binding=binding_of(secret, path)), secret)
+        return DataKey(Envelope(method, wrapped, binding=binding_of(secret, path), format=FORMAT), secret)
 
     async def open(self, path: str, envelope: Envelope, customer_key: bytes | None = None) -> DataKey:
         """Unwrap and return the data key in the envelope of a version or multipart upload of the object at `path`.
@@ -82,9 +81,10 @@ class Encryption:
             raise KeyUnavailable(f"the key {method.key_id!r} is in Vault; give this node encryption.vault")
         else:
             secret = await self._vault.open(key_name(method.key_id), wrapped, _purpose(method))
-        if not hmac.compare_digest(envelope.binding, binding_of(secret, path)):
+        if not envelope.is_for(secret, path):
             raise BadEnvelope(
-                f"{path!r} was not encrypted for this bucket and key; read it under the name with which it was written"
+                f"{path!r} is not known to be encrypted for this bucket and key; read it under the name with which it "
+                "was written; if a release before 1.1 wrote it under this name, see site.signed_since_ms"
             )
         return DataKey(envelope, secret)
 

@@ -7,11 +7,13 @@ import msgspec
 
 from impl.base.concurrency import each
 from impl.base.errors import BadSeal, CheckpointDamaged, KeyUnavailable, Unrecoverable
+from impl.base.formats import UNNUMBERED
 from impl.base.model import BUCKETS_START, VOLUME_OBJECTS_START, attribute
 from impl.keys.cluster_keys import CANARY, Canary
 from impl.keys.master import MasterKeys
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.definition import ATTRIBUTE, Origin
+from impl.origin.exclusive.site import SIGNED_SINCE_PATH, SignedSince, signed_since_in
 from impl.services.recovery import layout
 from impl.services.recovery.layout import (
     CONFIGURATION,
@@ -45,6 +47,13 @@ class ClusterCheckpoint:
     def volumes_ms(self) -> int:
         """The time up to which the saved volumes contain all flushed writes, or 0 if volumes were never saved."""
         return self.manifest.section(VOLUMES).taken_ms
+
+    @property
+    def signed_since(self) -> SignedSince | None:
+        """The times since which the site has signed its labels, or None if a release before 1.1 saved its settings."""
+        if self.manifest.section(layout.SETTINGS).format == UNNUMBERED:
+            return None
+        return signed_since_in(self.bodies.get(SIGNED_SINCE_PATH))
 
     def incomplete_buckets(self) -> list[str]:
         """Return the names of the buckets that a recovery cannot fully restore, as some objects go to no origin."""
@@ -90,13 +99,12 @@ def manifest_in(stored: bytes, keys: MasterKeys) -> CheckpointManifest:
 
     Raises:
         CheckpointDamaged: The bytes are malformed or were altered.
-        Unrecoverable: The format is unknown, the checkpoint is at another origin, or the master key is not in `keys`.
+        Unrecoverable: The checkpoint is at another origin, or the master key is not in `keys`.
+        NewerFormat: A later release has written the checkpoint.
     """
     damaged = CheckpointDamaged(f"{MANIFEST} is damaged; restore that object at the origin")
     if (header := layout.header_in(stored)) is None:
         raise damaged
-    if header.format != layout.FORMAT:
-        raise Unrecoverable(f"{MANIFEST} has the format {header.format}; use a version of Amberio that reads it")
     if header.moved_to:
         raise Unrecoverable(f"the state of this site is at {header.moved_to}; recover from there")
     try:

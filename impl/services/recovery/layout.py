@@ -19,11 +19,12 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from impl.base.errors import BadSeal
+from impl.base.formats import UNNUMBERED, format_in, require_known
 from impl.base.model import Attributes
 from impl.keys.master import MasterKey, MasterKeys
 from impl.origin.definition import SITE_START
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 MANIFEST: Final = SITE_START + "manifest"
 CHUNKS: Final = SITE_START + "chunks/"
 SETTINGS: Final = "settings"
@@ -66,7 +67,7 @@ class Section(msgspec.Struct, frozen=True):
 
     The registers are sorted by path. They are in `registers` if they are few, and otherwise in the chunks `pages`.
     `number` increases with each save, and `digest` changes whenever a register does. In the section of a table catalog,
-    `route` identifies the settings of the catalog's bucket.
+    `route` identifies the settings of the catalog's bucket. `format` is that of the release which saved the section.
     """
 
     number: int = 0
@@ -75,6 +76,7 @@ class Section(msgspec.Struct, frozen=True):
     registers: tuple[SavedRegister, ...] = ()
     pages: tuple[Chunk, ...] = ()
     route: str = ""
+    format: int = UNNUMBERED
 
 
 class Configuration(msgspec.Struct, frozen=True):
@@ -160,7 +162,11 @@ def seal_manifest(manifest: CheckpointManifest, key: MasterKey) -> bytes:
 
 
 def header_in(stored: bytes) -> Header | None:
-    """Parse the bytes that are stored under the key `MANIFEST`, or return None if they are malformed."""
+    """Parse the bytes that are stored under the key `MANIFEST`, or return None if they are malformed.
+
+    Raises NewerFormat if a later release has written them.
+    """
+    require_known(MANIFEST, format_in(stored), FORMAT)
     try:
         return msgspec.json.decode(stored, type=Header)
     except (msgspec.DecodeError, UnicodeDecodeError):

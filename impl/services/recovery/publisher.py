@@ -382,9 +382,10 @@ class Publisher:
         """
         await self._keys.sealing_key(DEFAULT_KEY)  # so that the saved canary has it
         await self._resolver.site.create_label_key()  # so that it is saved before any label needs it
+        await self._resolver.site.signed_since()  # so that no section of this format lacks it
         writer = await self._writer(tier, base.manifest, name)
         self._trace.take(base.manifest, writer.base)
-        section = await cut.take(await read_record(self._node), writer)
+        section = replace(await cut.take(await read_record(self._node), writer), format=layout.FORMAT)
         self._trace.upload(base.manifest, writer, section)
 
         def edit(found: CheckpointManifest) -> CheckpointManifest | None:
@@ -476,11 +477,7 @@ def _home_at(tier: OriginTier) -> Home:
 
 
 def _is_ours(header: Header | None, record: CheckpointRecord) -> bool:
-    return (
-        header is not None
-        and (header.format, header.site) == (layout.FORMAT, record.site)
-        and header.epoch <= record.epoch
-    )
+    return header is not None and header.site == record.site and header.epoch <= record.epoch
 
 
 def _foreign(tier: OriginTier) -> ForeignCheckpoint:

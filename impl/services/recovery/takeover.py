@@ -122,6 +122,8 @@ class Takeover(JobGroup):
             fence.trace.read_checkpoint(self._epoch)
             checkpoint = await self._pinned(source)
         await restore(self._node, checkpoint, self._epoch)
+        if checkpoint.signed_since is None:
+            await self._site.begin_signing()
         self._context.tracer.emit(events.RestoreSite(RECOVERY, self._epoch))
         self.step = "fencing the other origins"
         self._site.may_take.set()

@@ -1,7 +1,7 @@
 """The dry run that verifies that a site could be recovered. It needs no cluster, and writes nothing."""
 
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final
@@ -11,13 +11,13 @@ import msgspec
 from impl.access.iam.store import START as ACCOUNTS_START
 from impl.base.concurrency import each
 from impl.base.environment import Random
-from impl.base.errors import AmberioError, CheckpointDamaged, Unrecoverable
+from impl.base.errors import AmberioError, CheckpointDamaged, NotAtOrigin, Unrecoverable
 from impl.base.model import BUCKETS_START, VOLUME_CATALOG, attribute
 from impl.keys.master import MasterKeys
-from impl.origin.bucket import records
+from impl.origin.bucket import labels, records
 from impl.origin.bucket.fence import read_fence
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.definition import SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
+from impl.origin.bucket.interface import OriginBucket, OriginEntry
+from impl.origin.definition import RESERVED, SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
 from impl.services.encryption.rotation import sealed_in
 from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
 from impl.services.recovery.layout import MANIFEST, TABLES_START, VOLUMES, header_in
@@ -27,6 +27,7 @@ from impl.services.recovery.version_check import check_records
 SAMPLED_CHUNKS: Final = 16
 ATTEMPTS_MAX: Final = 3
 PROBLEMS_MAX: Final = 20
+SAMPLED_LABELS: Final = 64
 
 OpenOrigin = Callable[[Origin, AccessKey | None], OriginBucket]
 """A function that connects to an origin, given its stored access key or None if it has no stored key.
@@ -111,6 +112,31 @@ async def verify(
                 continue  # its site is running, and may have deleted what that manifest named
         break
     return found
+
+
+async def require_no_copy(checkpoint: ClusterCheckpoint, store: SiteStore) -> None:
+    """Raise `Unrecoverable` if a site with unsigned labels would be recovered from a copy of its default origin.
+
+    A copy gives every object a new Last-Modified, so those labels would not be believed (`SignedSince`). A forged label
+    is new too, but leaves the other objects old. The check takes a sample of the records and of the ordinary objects.
+    """
+    if (since := checkpoint.signed_since) is None or not since.envelopes_ms or checkpoint.manifest.home.bucket:
+        return
+
+    async def has_first_format(key: str) -> bool:
+        with suppress(NotAtOrigin):
+            return labels.has_first_format(await store.origin_bucket.head(key))
+        return False
+
+    sampled: list[OriginEntry] = []
+    for after in (f"{RESERVED}versions/", RESERVED.replace("/", "0")):
+        sampled += (await store.origin_bucket.sample(store.prefix, store.prefix + after, SAMPLED_LABELS)).objects
+    is_all_new = all(entry.modified_at_ms >= since.envelopes_ms for entry in sampled)
+    if is_all_new and any(await each(has_first_format, [entry.key for entry in sampled])):
+        raise Unrecoverable(
+            "this origin looks like a copy, in which objects from before release 1.1 would lose their locks and ACLs, "
+            "and could not be decrypted; give --trust-unsigned if you made the copy and nobody has altered it"
+        )
 
 
 def _check_registers(found: RecoveryCheck, checkpoint: ClusterCheckpoint, keys: MasterKeys) -> None:

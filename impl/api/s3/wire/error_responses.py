@@ -60,6 +60,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.Fenced: ErrorCode("Fenced", 409),
     node.OriginCorrupted: ErrorCode("OriginCorrupted", 502),
     node.BadEnvelope: ErrorCode("BadEnvelope", 502),
+    node.NewerFormat: ErrorCode("NewerFormat", 502),
     node.OriginDenied: ErrorCode("AccessDenied", 403),
     node.NotAtOrigin: ErrorCode("NoSuchKey", 404),
     node.OriginConflict: ErrorCode("OriginConflict", 409),

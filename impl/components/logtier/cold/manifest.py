@@ -11,6 +11,7 @@ import msgspec
 from awscrt.checksums import crc32c
 
 from impl.base.errors import OriginCorrupted
+from impl.base.formats import format_in, require_known
 
 KEY: Final = "manifest"
 FORMAT: Final = 1
@@ -112,11 +113,10 @@ def encode(manifest: LogManifest) -> bytes:
 
 
 def decode(content: bytes) -> LogManifest:
-    """Decode a stored manifest. Raises OriginCorrupted for bad JSON, a wrong checksum or an unknown format."""
+    """Decode a stored manifest. Raises OriginCorrupted if it is damaged, and NewerFormat if it is too new."""
+    require_known("the log's manifest", format_in(content), FORMAT)
     try:
         stored = msgspec.json.decode(content, type=_Stored)
-        if stored.format != FORMAT:
-            raise OriginCorrupted(f"the manifest has format {stored.format}, and this version reads {FORMAT}; upgrade")
         if stored.crc32c != crc32c(bytes(stored.manifest)):
             raise OriginCorrupted("the log's manifest does not match its checksum")
         return msgspec.json.decode(stored.manifest, type=LogManifest)

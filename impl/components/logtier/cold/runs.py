@@ -16,6 +16,7 @@ import zstandard
 from awscrt.checksums import crc32c
 
 from impl.base.errors import OriginCorrupted
+from impl.base.formats import require_known
 from impl.components.logtier.hot.engine import LogRow
 
 FORMAT: Final = 1
@@ -129,10 +130,9 @@ def rows_of(block: bytes, name: str) -> list[LogRow]:
 
 
 def index_of(content: bytes, name: str) -> RunIndex:
-    """Decode the index of the run `name`. Raises OriginCorrupted if the index is damaged or has an unknown format."""
+    """Decode the index of the run `name`. Raises OriginCorrupted if it is damaged, and NewerFormat if it is too new."""
     index = _unpack(content, RunIndex, name)
-    if index.format != FORMAT:
-        raise OriginCorrupted(f"{name} has format {index.format}, and this version reads {FORMAT}; upgrade")
+    require_known(name, index.format, FORMAT)
     return index
 
 

@@ -30,7 +30,7 @@ from impl.origin.exclusive.tier import OPAQUE_START, OriginTier
 from impl.origin.exclusive.trace import LookupTrace
 from impl.protocol.lineage import is_multipart, only_creates, own_operations
 from impl.protocol.operations import Condition, Evict, Forget, Put
-from impl.protocol.tiering import eviction_of
+from impl.protocol.tiering import UNNAMED, eviction_of, names_write
 from impl.protocol.versions import has_history
 from impl.storage.footprint import PART_REF_BYTES, inline_bytes, is_clean
 
@@ -221,7 +221,8 @@ class RowEvictor:
             return not head.version_ids
         if head.is_imported:  # later changes of it are not shipped
             return head.recent[-1].is_put
-        return not labels.has_state(head.attributes)
+        is_exact = not names_write(UNNAMED, head.recent[-1])  # The earliest labels lack most attributes.
+        return is_exact and not labels.has_state(head.attributes)
 
     async def _evict_body(self, path: str, head: Head) -> None:
         if head.body is None or has_history(head):

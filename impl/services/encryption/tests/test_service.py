@@ -8,6 +8,7 @@ from functools import partial
 from unittest.mock import AsyncMock
 
 import pytest
+from cryptography.exceptions import InvalidTag
 from msgspec.structs import replace
 
 from impl.api.tests.double import NodeDouble
@@ -42,3 +43,13 @@ def test_a_data_key_opens_only_at_its_own_path_even_if_its_binding_is_removed_or
         for binding in (envelope.binding, theirs.binding, b""):
             with pytest.raises(BadEnvelope):
                 asyncio.run(encryption.open(path, replace(envelope, binding=binding), customer_key))
+
+
+def test_an_envelope_that_is_made_to_look_like_an_unbound_one_does_not_decrypt_its_body() -> None:
+    node = NodeDouble()
+    encryption = Encryption(node, keys_of(node), RealRandom())
+    key = asyncio.run(encryption.new_key("ours/secret", Method("AES256")))
+    sealed = key.cipher.encrypt(bytes(NONCE_BYTES), b"body", None)
+    downgraded = asyncio.run(encryption.open("ours/public", replace(key.envelope, binding=b"", format=1)))
+    with pytest.raises(InvalidTag):
+        downgraded.cipher.decrypt(bytes(NONCE_BYTES), sealed, None)

@@ -105,6 +105,7 @@ S3_CODES = {kind.code for kind in S3} | {
     "OriginRefused",
     "OriginCorrupted",
     "BadEnvelope",
+    "NewerFormat",
     "OriginConflict",
     "Fenced",
     "ForeignObject",
