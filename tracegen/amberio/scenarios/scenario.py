@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final
 
 from checker.resources import package_directory, spec_file
-from impl.protocol.upgrade import NEWEST
 from tracegen.amberio import MANIFEST_NAME
 from tracegen.amberio.scenarios import operations
 from tracegen.amberio.scenarios.codes import read_code
@@ -25,6 +24,8 @@ from tracegen.core.scenario import Scenario
 from tracegen.faults.registry import needs_of
 from tracegen.runner.scenario_file import parse_scenario, read_toml, scenario_path
 
+CLUSTER_VERSION: Final = 3
+"""The cluster version of this release. It is repeated here, because mutants are applied before `impl` is imported."""
 SCENARIOS: Final = package_directory("tracegen.amberio.scenarios") / "written"
 KINDS: Final = ("none", "s3", "directory")
 SCOPES: Final = ("cluster", "bucket")
@@ -548,9 +549,9 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
     if not cluster.version and {Capability.RELEASES, Capability.VERSIONS} & {*needs_of(scenario).values()}:
-        reader.error("cluster.version", "is missing", f"give the cluster version of this release, {NEWEST}")
-    if cluster.version not in (0, NEWEST):
-        reader.error("cluster.version", f"is {cluster.version}", f"give the cluster version of this release, {NEWEST}")
+        reader.error("cluster.version", "is missing", f"give this release's version, {CLUSTER_VERSION}")
+    if cluster.version not in (0, CLUSTER_VERSION):
+        reader.error("cluster.version", f"is {cluster.version}", f"give this release's version, {CLUSTER_VERSION}")
     if origin.holds and (wrong := _no_import(scenario)):
         reader.error("origin.holds", f"is {origin.holds}", wrong)
     return scenario

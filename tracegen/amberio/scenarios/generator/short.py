@@ -9,9 +9,8 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
-from impl.protocol.upgrade import NEWEST
 from tracegen.amberio.scenarios.generator.base import QUIET_S, RESPONSE_MS
-from tracegen.amberio.scenarios.scenario import AmberioScenario
+from tracegen.amberio.scenarios.scenario import CLUSTER_VERSION, AmberioScenario
 from tracegen.core.nemesis import NODES_FOR, FaultSpec
 from tracegen.faults.registry import ORIGIN_NEMESES
 
@@ -167,7 +166,7 @@ def _with_an_upgrade(rng: random.Random, scenario: AmberioScenario) -> AmberioSc
     at_s = round(rng.uniform(QUIET_S, scenario.duration_s - 2 * QUIET_S), 2)
     for_s, target = round(scenario.duration_s - QUIET_S - at_s, 2), rng.choice(scenario.cluster.founders)
     faults = (*scenario.faults, FaultSpec("finalize", at_s, for_s, target=target))
-    return replace(scenario, cluster=replace(scenario.cluster, version=NEWEST), faults=faults)
+    return replace(scenario, cluster=replace(scenario.cluster, version=CLUSTER_VERSION), faults=faults)
 
 
 def _with_bridges(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:

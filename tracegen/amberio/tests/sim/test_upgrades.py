@@ -13,7 +13,7 @@ from impl.node.startup.opening import initialise
 from impl.node.upgrades import Finalized
 from tracegen.amberio.cluster.next_release import CURRENT, NEXT
 from tracegen.amberio.cluster.scripting import until
-from tracegen.amberio.scenarios.scenario import ClusterShape
+from tracegen.amberio.scenarios.scenario import CLUSTER_VERSION, ClusterShape
 from tracegen.amberio.tests.sim.test_moves import Operated, run
 
 OLD = ClusterShape(version=CURRENT, slots=4)
@@ -32,6 +32,10 @@ async def finalize(cluster: Operated, *, is_dry_run: bool = False) -> Finalized 
 
 def prefer(cluster: Operated, node: str, version: int) -> None:
     cluster.sim_node(node).settings = replace(cluster.sim_node(node).settings, initial_cluster_version=version)
+
+
+def test_scenarios_know_the_cluster_version_of_this_release() -> None:
+    assert CLUSTER_VERSION == CURRENT
 
 
 @pytest.mark.parametrize("engine", ["sqlite", "files"])
