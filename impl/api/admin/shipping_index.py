@@ -10,7 +10,7 @@ import msgspec
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
-from impl.api.native.inputs import on_list
+from impl.api.native.inputs import PAGING, on_list
 from impl.origin.interface import OriginRecord, ShippingOperations, TieredNode
 from impl.services.registers import Page, visible_page
 
@@ -65,7 +65,7 @@ class ShippingIndex:
 
     def routes(self) -> tuple[Route, ...]:
         may_list = on_list("s3:ListBucketVersions", arguments.raw_prefix)
-        return (Route(TARGET, {"GET": Operation("origin_index", self.index, may_list)}),)
+        return (Route(TARGET, {"GET": Operation("origin_index", self.index, may_list, ("prefix", *PAGING))}),)
 
     async def index(self, request: Request) -> Response:
         """Respond with a page of the shipping records of the paths that this node replicates.

@@ -213,11 +213,13 @@ class Operation(msgspec.Struct, frozen=True):
     """An operation of an HTTP API: its name in metrics and logs, its handler, and the permission that it needs.
 
     `right` is enforced only for operations behind `impl/api/native/guard.py`. By default it requires a root key.
+    `arguments` names the query arguments that an operation of the native API honours. That guard refuses all others.
     """
 
     name: str
     handle: Handler
     right: RightOf = for_root
+    arguments: tuple[str, ...] = ()
 
 
 def json_response(status: int, value: object, headers: HeaderPairs = ()) -> Response:

@@ -20,8 +20,8 @@ from impl.api.http.exchange import (
     note_object_read,
 )
 from impl.api.http.routes import Route
-from impl.api.native import inputs
-from impl.api.native.inputs import BLOBS, on_list, on_object, on_requested_path
+from impl.api.native import inputs, numbered_versions
+from impl.api.native.inputs import BLOBS, PAGING, PREFIX, WITH_DELETED, on_list, on_object, on_requested_path
 from impl.base.errors import (
     AmberioError,
     AttachmentConflict,
@@ -35,7 +35,7 @@ from impl.base.errors import (
     RangeNotSatisfiable,
     WriteIdReused,
 )
-from impl.base.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head, WholeBody
+from impl.base.model import INLINE_BODY_BYTES_MAX, Attributes, DiskStatus, Head, WholeBody
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.node.interface import BodySource, Written
 from impl.node.versions.reading import version_of
@@ -43,10 +43,9 @@ from impl.protocol.operations import Condition
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import default_of
-from impl.services.objects.versions import blob_id, delete_current, find_version, id_of, number_to_delete
+from impl.services.objects.versions import blob_id, delete_current, id_of, number_to_delete
 from impl.services.registers import Page, visible_page
 
-PREFIX: Final = "/_/api/v1"
 HEALTH: Final = PREFIX + "/healthz"
 
 
@@ -60,6 +59,7 @@ class PutResponse(msgspec.Struct, frozen=True, omit_defaults=True):
     idempotent_replay: bool = False
     version: str | None = None
     blob_id: str | None = None
+    chunks_stored: int | None = None
 
 
 class DeleteResponse(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -69,6 +69,8 @@ class DeleteResponse(msgspec.Struct, frozen=True, omit_defaults=True):
     idempotent_replay: bool = False
     version: str | None = None
     delete_marker: bool = False
+    deleted: bool = False
+    tombstoned: bool = False
 
 
 class Item(msgspec.Struct, frozen=True):
@@ -140,20 +142,22 @@ class NativeApi:
 
     def routes(self) -> tuple[Route, ...]:
         """Return the routes of the native API. They check no permissions until `AccessGuard.guarded` wraps them."""
+        of_reads, of_writes = ("version", "start", "end"), ("version", "versioned")
         blob = {
-            "GET": Operation("get", self.get, on_object(BLOBS, "s3:GetObject")),
-            "HEAD": Operation("head", self.get, on_object(BLOBS, "s3:GetObject")),
-            "PUT": Operation("put", self.put, on_object(BLOBS, "s3:PutObject")),
-            "DELETE": Operation("delete", self.delete, on_object(BLOBS, "s3:DeleteObject")),
+            "GET": Operation("get", self.get, on_object(BLOBS, "s3:GetObject"), of_reads),
+            "HEAD": Operation("head", self.get, on_object(BLOBS, "s3:GetObject"), of_reads),
+            "PUT": Operation("put", self.put, on_object(BLOBS, "s3:PutObject"), of_writes),
+            "DELETE": Operation("delete", self.delete, on_object(BLOBS, "s3:DeleteObject"), of_writes),
         }
-        listing = {"GET": Operation("list", self.list, on_list("s3:ListBucket"))}
+        of_lists = ("prefix", "exact", *PAGING, *WITH_DELETED)
+        listing = {"GET": Operation("list", self.list, on_list("s3:ListBucket"), of_lists)}
         health = {"GET": Operation("healthz", self.health), "HEAD": Operation("healthz", self.health)}
         return (
             Route(BLOBS + ".*", blob),
             Route(PREFIX + "/blobs", listing),
             Route(HEALTH, health),
             Route(PREFIX + "/nodes", {"GET": Operation("nodes", self.nodes)}),
-            Route(PREFIX + "/slots/resolve", {"GET": Operation("resolve", self.resolve, on_requested_path)}),
+            Route(PREFIX + "/slots/resolve", {"GET": Operation("resolve", self.resolve, on_requested_path, ("path",))}),
         )
 
     # -- writes
@@ -161,18 +165,24 @@ class NativeApi:
     async def put(self, request: Request) -> Response:
         """Create or replace an object with the request's body, and respond with a `PutResponse`.
 
-        Earlier versions are kept if the bucket has versioning or, outside buckets, if the query has `versioned=true`.
-        The status is 201, or 200 for a retry that its write id identifies. A failed precondition or a reused write id
-        gives an error response.
+        Earlier versions are kept if the bucket has versioning or, outside buckets, if the query has `versioned=true`,
+        or `version=` with a number for the new version. The status is 201, or 200 for a retry that its write id
+        identifies. A failed precondition, a number that is not free, or a reused write id gives an error response.
         """
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
         query = arguments.query_arguments(request.query)
-        inputs.check(request, query)
+        inputs.check_write_headers(request)
         if (md5 := inputs.content_md5(request)) is not None:
             require_digest(request.body, "md5", md5, "Content-MD5")
-        is_versioned = _is_versioned(request, query)
-        written = await self._write(request, path, condition, is_versioned)
+        number = numbered_versions.requested(request, query, condition)
+        is_versioned = number is not None or _is_versioned(request, query)
+        attributes: Attributes = ()
+        if number is not None:
+            condition, attributes, conflict = await numbered_versions.claim(self._node, path, number)
+        written = await self._write(request, path, condition, is_versioned, attributes)
+        if number is not None and written.outcome == "refused" and not written.is_id_taken:
+            return error_response(conflict, request.request_id, _version_headers(None, written.generation))
         if written.outcome == "refused" or written.is_id_taken:
             return _refused(request, path, condition, written)
         request.written = written
@@ -186,15 +196,19 @@ class NativeApi:
             written.size_bytes,
             written.committed_replicas,
             replayed,
-            id_of(made or written) if is_versioned else None,
+            query.get("version", id_of(made or written)) if is_versioned else None,
             None if made is None else blob_id(path, made),
+            None if made is None else len(made.parts),
         )
         return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
 
-    async def _write(self, request: Request, path: str, condition: Condition, is_versioned: bool) -> Written:
+    async def _write(
+        self, request: Request, path: str, condition: Condition, is_versioned: bool, of_version: Attributes
+    ) -> Written:
         """Store a request's body and write the object, applying the bucket's quota, encryption and ownership.
 
-        The body of a versioned write is never stored inline, because the head also holds other versions.
+        The body of a versioned write is never stored inline, because the head also holds other versions. `of_version`
+        has further attributes for such a write.
         """
         content_type, write_id = arguments.content_type(request.header(b"content-type")), _write_id(request)
         bucket, quotas = request.bucket, self._buckets.quotas
@@ -222,7 +236,7 @@ class NativeApi:
             condition=condition,
             write_id=write_id,
             content_type=content_type,
-            attributes=attributes,
+            attributes=attributes + of_version,
             versioned=is_versioned,
         )
 
@@ -238,13 +252,14 @@ class NativeApi:
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
         query = arguments.query_arguments(request.query)
-        inputs.check(request, query)
+        inputs.check_write_headers(request)
         version = arguments.version_id(query.get("version"))
         write_id, node = _write_id(request), self._buckets.writers.into(request.bucket, request.origin())
         if version is not None:
             if arguments.flag("versioned", query.get("versioned")):
                 raise InvalidArgument("a delete removes a version or adds a delete marker: give version or versioned")
-            number = await number_to_delete(self._node, path, version, write_id)
+            full_id = await numbered_versions.full_id(self._node, request, path, version)
+            number = await number_to_delete(self._node, path, full_id, write_id)
             written = await node.delete(path, condition=condition, write_id=write_id, version=number)
         elif (is_versioned := _is_versioned(request, query)) and request.bucket is None:
             written = await node.mark(path, condition=condition, write_id=write_id, versioned=is_versioned)
@@ -258,6 +273,7 @@ class NativeApi:
             raise NeverWritten(f"{path!r} was never written")
         request.written = written
         has_version = (bool(query) or written.marker) and written.outcome != "unchanged"
+        is_removed = version is not None and has_version
         response = DeleteResponse(
             path,
             written.generation,
@@ -265,6 +281,8 @@ class NativeApi:
             written.outcome == "replayed",
             (version or id_of(written)) if has_version else None,
             has_version and written.marker,
+            deleted=is_removed,
+            tombstoned=is_removed,
         )
         return json_response(200, response, _version_headers(None, written.generation))
 
@@ -291,7 +309,7 @@ class NativeApi:
         query = arguments.query_arguments(request.query)
         named = arguments.version_id(query.get("version"))
         note_object_read(request)
-        head, wanted = await find_version(self._node, path, named)
+        head, wanted = await numbered_versions.find(self._node, request, path, named)
         if head is None or head.deleted:
             await self._require_not_shared(path)
         if head is not None and request.bucket is not None and request.bucket.inherited(head):
@@ -304,7 +322,8 @@ class NativeApi:
             raise NeverWritten(f"{path!r} was never written")
         version = _version_headers(_quoted(head.etag), head.generation)
         if query and head.current is not None:
-            version += (("x-amberio-version", id_of(head)), ("x-amberio-blob-id", blob_id(path, head)))
+            shown = numbered_versions.shown_id(request, head)
+            version += (("x-amberio-version", shown), ("x-amberio-blob-id", blob_id(path, head)))
         if head.deleted:
             return error_response(Deleted(f"{path!r} is deleted"), request.request_id, version)
         version += (("Last-Modified", formatdate(head.modified_ms // 1000, usegmt=True)),)
@@ -349,12 +368,13 @@ class NativeApi:
     async def list(self, request: Request) -> Response:
         """Respond with a page of the objects whose paths begin with the query argument `prefix`.
 
-        The query may also have `cursor`, `limit`, `exact` and `include_deleted`. The body is a `ListResponse`.
+        The query may also have `cursor`, `limit`, `exact`, and `include_deleted` or `include_tombstoned`. The body is a
+        `ListResponse`.
         """
         query = arguments.query_arguments(request.query)
         await reserve("listing", LISTING_BYTES)
         prefix = arguments.blobs_prefix(query)
-        include_deleted = arguments.flag("include_deleted", query.get("include_deleted"))
+        include_deleted = inputs.includes_deleted(query)
 
         async def read_page(after: str | None, limit: int) -> Page[Item]:
             listing = await self._node.list(prefix, limit, after, include_deleted)

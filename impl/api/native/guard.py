@@ -19,11 +19,11 @@ from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import Handler, Operation, Request, Response, Right, RightOf
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
-from impl.api.native.inputs import BLOBS, OWNER_EXPECTED
+from impl.api.native.inputs import BLOBS, OWNER_EXPECTED, PREFIX, check_arguments
 from impl.base.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown, Overloaded
 from impl.base.request_scope import claim_share
 from impl.base.s3_errors import AccessDenied, InvalidRequest
-from impl.config.apis import NativeSettings
+from impl.config.apis import NativeSettings, is_loopback
 from impl.config.monitoring import HEALTH, METRICS, MonitoringSettings
 from impl.services.buckets.service import Buckets
 from impl.services.rules import bucket as registers
@@ -33,6 +33,7 @@ ADMIN: Final = "admin_"
 """The name prefix of the admin API's operations. No setting opens them to anonymous clients."""
 
 _WRITES: Final = frozenset({"put", "delete"})
+_NODES: Final = "nodes"
 
 
 class AccessGuard:
@@ -53,19 +54,35 @@ class AccessGuard:
     def guarded(self, routes: Sequence[Route]) -> tuple[Route, ...]:
         """Return copies of the routes whose operations raise AccessDenied unless the caller has their `right`.
 
-        Operations that the settings open to anonymous clients skip this check.
+        Operations that the settings open to anonymous clients skip this check. The operations of the native API also
+        raise InvalidArgument for a query argument that they do not declare.
         """
-        return tuple(route.wrapped(self._operation) for route in routes)
+        return tuple(route.wrapped(partial(self._operation, route.pattern.startswith(PREFIX))) for route in routes)
 
-    def _operation(self, operation: Operation) -> Operation:
+    def _operation(self, is_native: bool, operation: Operation) -> Operation:
         name = operation.name
         handle = self._write_in_bucket(operation.handle) if name in _WRITES else operation.handle
         handle = self._for_expected_owner(handle, operation.right)
         if name not in (HEALTH, METRICS) and not name.startswith(ADMIN):  # Operators need those in an overload.
             handle = self._within_share(handle, operation.right)
+        if is_native:
+            handle = _only_with(operation.arguments, handle)
         is_open = name in self._monitoring.anonymous if name in (HEALTH, METRICS) else self._native.anonymous
         is_open = is_open and not name.startswith(ADMIN)
-        return Operation(name, handle if is_open else self._checked(name, handle, operation.right))
+        checked = handle if is_open else self._checked(name, handle, operation.right)
+        return Operation(name, self._local_until_keys(handle, checked) if name == _NODES else checked)
+
+    def _local_until_keys(self, unchecked: Handler, checked: Handler) -> Handler:
+        """Return a handler that skips the access check for clients on this machine while the node has no access keys.
+
+        An operator can thus see whether a new cluster has formed, at a time when nobody could authenticate.
+        """
+
+        async def local_until_keys(request: Request) -> Response:
+            is_exempt = not self.verifier.keys.is_set and is_loopback(request.source_ip)
+            return await (unchecked if is_exempt else checked)(request)
+
+        return local_until_keys
 
     def _checked(self, name: str, handle: Handler, needs: RightOf) -> Handler:
         async def checked(request: Request) -> Response:
@@ -228,6 +245,17 @@ class AccessGuard:
                 "native API to everybody with native.anonymous"
             )
         return AccessDenied(f"{reason}; the request has no credentials: sign it with SigV4, or send a bearer token")
+
+
+def _only_with(known: Sequence[str], handle: Handler) -> Handler:
+    """Wrap a handler so that it refuses a request with a query argument that is not `known`."""
+
+    async def only_with(request: Request) -> Response:
+        if request.query:
+            check_arguments(request.query, known)
+        return await handle(request)
+
+    return only_with
 
 
 def owners_expected(request: Request) -> Iterator[str]:

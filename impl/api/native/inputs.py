@@ -1,13 +1,13 @@
-"""The permissions that native API requests need (which `guard.py` checks), and validation of the inputs of writes.
+"""The permissions that native API requests need (which `guard.py` checks), and validation of their inputs.
 
-Each header and argument of a write is honoured or refused, never accepted and ignored. An unknown header or argument
-might restrict the write or change its meaning, so nothing is written. S3 writes follow the same rule
+Each query argument of a request, and each header of a write, is honoured or refused, never accepted and ignored. An
+unknown one might restrict the request or change its meaning, so nothing is done. S3 writes follow the same rule
 (`impl/api/s3/input_policy.py`).
 """
 
 import base64
 import binascii
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from impl.access.names import action_on
@@ -16,7 +16,12 @@ from impl.api.http import arguments
 from impl.api.http.exchange import Request, Right, RightOf
 from impl.base.errors import InvalidArgument, NotYetBuilt
 
-BLOBS: Final = "/_/api/v1/blobs/"
+PREFIX: Final = "/_/api/v1"
+BLOBS: Final = PREFIX + "/blobs/"
+PAGING: Final = ("limit", "cursor")
+"""The query arguments of every list."""
+WITH_DELETED: Final = ("include_deleted", "include_tombstoned")
+"""The two names of the query argument that adds deleted paths to a list."""
 _REVEALING: Final = frozenset({b"if-match", b"x-amberio-if-generation"})
 """The conditional headers of writes whose failure reveals something about the existing object."""
 
@@ -28,9 +33,10 @@ _KNOWN: Final = frozenset(
 )
 _UNSAFE: Final = (b"content-range", b"if-unmodified-since")
 """Standard HTTP headers that restrict a write, and that this API does not support."""
-_ARGUMENTS: Final = frozenset(
-    ("version", "versioned", OWNER_EXPECTED.decode(), *(f"x-amz-{name}" for name in (*_SIGNING, "content-sha256")))
+_OF_PRESIGNED_URLS: Final = frozenset(
+    (OWNER_EXPECTED.decode(), *(f"x-amz-{name}" for name in (*_SIGNING, "content-sha256")))
 )
+"""The query arguments, in lower case, that the guard honours for every operation."""
 _MD5_BYTES: Final = 16
 
 
@@ -75,12 +81,19 @@ def on_list(action: str, parse: Callable[[Mapping[str, str]], str] = arguments.b
     def right(request: Request) -> Right | None:
         query = arguments.query_arguments(request.query)
         bucket, slash, prefix = parse(query).partition("/")
-        with_deleted = arguments.flag("include_deleted", query.get("include_deleted"))
-        actions = (action, "s3:ListBucketVersions") if with_deleted else (action,)
+        actions = (action, "s3:ListBucketVersions") if includes_deleted(query) else (action,)
         parameters: Context = {"s3:prefix": prefix, "s3:max-keys": query.get("limit", ())}
         return Right(actions, bucket, parameters=parameters) if slash else None
 
     return right
+
+
+def includes_deleted(query: Mapping[str, str]) -> bool:
+    """Return whether a list must include deleted paths. Raise InvalidArgument for a bad value, or for both names."""
+    given = [arguments.flag(name, query[name]) for name in WITH_DELETED if name in query]
+    if len(given) > 1:
+        raise InvalidArgument(f"{' and '.join(WITH_DELETED)} mean the same; give only one")
+    return any(given)
 
 
 def _preconditions(request: Request) -> Context:
@@ -95,23 +108,23 @@ def _preconditions(request: Request) -> Context:
     return {"s3:if-match": request.header(b"if-match") or (), "s3:if-none-match": "*" if only_creates else ()}
 
 
-def check(request: Request, arguments: Collection[str]) -> None:
-    """Refuse a native write that has an input which would be ignored. `arguments` are the names in its query.
+def check_arguments(query: str, known: Sequence[str]) -> None:
+    """Raise InvalidArgument if a query repeats an argument, or has one that is not `known` or part of a signature."""
+    for name, value in arguments.query_arguments(query).items():
+        if (name or value) and name not in known and name.lower() not in _OF_PRESIGNED_URLS:
+            raise InvalidArgument(
+                f"this request does not accept the argument {name[:80]!r}, and nothing was done; it accepts "
+                f"{', '.join(known) or 'none'}"
+            )
 
-    Raises:
-        NotYetBuilt: A header is not supported.
-        InvalidArgument: A query argument is not supported.
-    """
+
+def check_write_headers(request: Request) -> None:
+    """Raise NotYetBuilt if a write has a header that would be ignored."""
     for name in request.headers:
         if name in _UNSAFE or (name.startswith(_AMZ) and name not in _KNOWN):
             raise NotYetBuilt(
                 f"the native API does not honour {name.decode('latin-1')[:80]} on a write, and nothing was done; leave "
                 "it out, or use the S3 API"
-            )
-    for argument in arguments:
-        if argument.lower() not in _ARGUMENTS:
-            raise InvalidArgument(
-                f"a write does not accept the argument {argument[:80]!r}, and nothing was done; leave it out"
             )
 
 

@@ -14,6 +14,7 @@ from impl.access.names import account_id
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response, read_body
 from impl.api.http.routes import Route
+from impl.api.native.inputs import PAGING
 from impl.base.errors import InvalidArgument
 from impl.services.buckets.service import Buckets
 from impl.services.rules import bucket as registers
@@ -57,7 +58,7 @@ class OwnershipApi:
         """Return the routes below `/_/api/v1/buckets`."""
         owner = {"GET": Operation("bucket_owner", self.get), "PUT": Operation("bucket_give", self.give)}
         return (
-            Route(PREFIX, {"GET": Operation("bucket_owners", self.list)}),
+            Route(PREFIX, {"GET": Operation("bucket_owners", self.list, arguments=PAGING)}),
             Route(PREFIX + "/[^/]+/owner", owner),
         )
 

@@ -14,8 +14,7 @@ from impl.access.policy import AccessRequest, Decision, Policy
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.monitoring.metrics import metrics_route
-from impl.api.native.api import PREFIX
-from impl.api.native.inputs import BLOBS
+from impl.api.native.inputs import BLOBS, PREFIX
 from impl.api.tests.both_apis import ACCOUNTS, KEYS, BothApis
 from impl.api.tests.double import NodeDouble
 from impl.config.apis import NativeSettings

@@ -137,6 +137,11 @@ async def attributes_of_replica(node: ObjectNode, path: str, head: Head | None, 
     return (GLOBAL_ID, original.id), (ORIGINAL_MS, str(original.modified_ms)), (_HIGHEST, str(highest))
 
 
+def attributes_of_newest(version_id: str) -> Attributes:
+    """Return the attributes that give a new version a global id whose number exceeds those of all older versions."""
+    return (GLOBAL_ID, version_id), (_HIGHEST, str(number_in(version_id)))
+
+
 async def find_version(node: ObjectNode, path: str, version_id: str | None) -> Found:
     """Return a path's head and its version with the given id, or its current version if `version_id` is None.
 
