@@ -163,7 +163,10 @@ FormerSecret = Annotated[str, Match(".{8,}", _TOO_SHORT)]
 
 
 class AuthSettings(Section, frozen=True):
-    """The shared secret with which nodes authenticate to each other."""
+    """The shared secret with which nodes authenticate to each other.
+
+    Without this section, the secret is read from [`cluster.secret`](../operate/nodes.md#the-secret-of-a-trial).
+    """
 
     cluster_secret: ClusterSecret
     """The secret that nodes use to prove to each other that they belong to the cluster.

@@ -115,8 +115,11 @@ def commands(called: str = "") -> TyperGroup:
 def with_command(arguments: Sequence[str]) -> list[str]:
     """Return the arguments, with `start` inserted if they begin with an option of that implied command.
 
-    The options for help, version and shell completion need no command, and are left as they are.
+    The options for help, version and shell completion need no command, and are left as they are. The command `server`
+    is another name for `start`, and is replaced by it.
     """
+    if arguments and arguments[0] == "server":
+        return ["start", *arguments[1:]]
     is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in (*HELP, *COMPLETION, VERSION)
     return ["start", *arguments] if is_implied else list(arguments)
 
@@ -185,7 +188,8 @@ def start(
 ) -> None:
     """Run a node from a configuration file.
 
-    SIGTERM or SIGINT stops it, and SIGHUP reloads the file. quickstart writes a file to start from.
+    SIGTERM or SIGINT stops it, and SIGHUP reloads the file. quickstart writes a file to start from. The command server
+    is the same as start.
 
     A node with an empty disk asks the others whether it is new or has lost its disk. So a new cluster serves once all
     nodes that share slots have started; until then, /_/api/v1/healthz names the missing ones. If they cannot start
@@ -248,9 +252,10 @@ def join(
     """Run a node with the configuration of a running one.
 
     The node must be a member: one of the first, or added by `amberio members add`. It needs the cluster's secret, from
-    AMBERIO_SECRET or a file. The configuration arrives without its secrets; the node lists any variables that it lacks.
-    Files that the configuration names (access keys, TLS) must be on this machine, and relative paths start at the
-    working directory. With --data, a copy of the configuration is kept there, so a later start needs no other node.
+    --secret-file, AMBERIO_SECRET or ./cluster.secret. The configuration arrives without its secrets; the node lists any
+    variables that it lacks. Files that the configuration names (access keys, TLS) must be on this machine, and relative
+    paths start at the working directory. With --data, a copy of the configuration is kept there, so a later start needs
+    no other node.
     """
     from impl.server.joining import from_cluster
 

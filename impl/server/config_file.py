@@ -16,6 +16,7 @@ from impl.config.source import HIDDEN, Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.host.private_files import exposed_mode
 from impl.server.components import ServerSettings, refuse_missing_components
+from impl.server.local_secret import with_secret
 
 Tree = Mapping[str, object]
 """A parsed configuration file, before validation and before environment variables are substituted."""
@@ -52,7 +53,7 @@ def settings_of(tree: Tree, environment: Mapping[str, str], name: str, file: Pat
         environment: The values to substitute for `${NAME}`.
         name: The name of the configuration in error messages.
         file: The file from which the tree was read, if any. Relative paths start at its directory, and it must be
-            private if it contains a secret.
+            private if it contains a secret. `cluster.secret` beside it stands in for a missing section `auth`.
 
     Raises:
         ConfigError: The configuration is invalid. The message has one line for each error.
@@ -71,6 +72,7 @@ def examine(tree: Tree, environment: Mapping[str, str], name: str, file: Path | 
     errors = Errors(name)
     if file is not None:
         _refuse_open_secrets(file, tree, errors)
+        tree = with_secret(tree, file)
     directory = Path() if file is None else file.absolute().parent
     source = Source(_with_environment(tree, environment, "", errors), errors, directory)
     refuse_missing_components(source)

@@ -15,13 +15,14 @@ from impl.cluster.registry.agreement import AgreedCluster, agree, registry_of
 from impl.cluster.registry.embedded import Cluster, Wanted, recorded
 from impl.cluster.registry.file import EveryDisk
 from impl.config.cluster import NodeSettings
-from impl.config.secret_values import without_secrets
+from impl.config.secret_values import SECRET_CHARS_MIN, without_secrets
 from impl.config.settings import Settings
 from impl.config.source import Errors
 from impl.config.tls import TlsContext, peer_context, server_context
 from impl.protocol.membership import Member, Membership
 from impl.protocol.placement import Site
-from impl.server.config_file import Tree, examine, load, read_tree
+from impl.server.config_file import Tree, examine, load, read_tree, settings_of
+from impl.server.local_secret import create_if_new
 from impl.storage.layout import DISK_TABLE
 from impl.storage.multidisk.discovery import with_disks_in_use
 
@@ -72,7 +73,8 @@ class NodeConfig(msgspec.Struct, frozen=True):
 def from_file(config: Path, node_id: str | None) -> NodeConfig:
     """Load a node's configuration from a file, and check it against the cluster record.
 
-    The record is created at the first start. `node_id` may be None if the file lists only one node.
+    The record is created at the first start, and so is the secret of a cluster on one machine that has none
+    (local_secret.py). `node_id` may be None if the file lists only one node.
 
     Raises:
         ConfigError: The configuration is invalid, or contradicts the record.
@@ -80,12 +82,20 @@ def from_file(config: Path, node_id: str | None) -> NodeConfig:
     """
     file = config.absolute()
     tree = read_tree(file)
+    if "auth" not in tree:
+        _provide_secret(tree, file)
     settings, me = _checked(tree, file, node_id)
     me = with_disks_in_use(me)
     agreed = agree(
         EveryDisk([disk.path for disk in me.disks]), registry_of(settings.registry), wanted_cluster(settings)
     )
     return NodeConfig(settings, me, agreed, share(agreed.cluster, tree), partial(load, file, os.environ))
+
+
+def _provide_secret(tree: Tree, file: Path) -> None:
+    """Create the secret of a new cluster on one machine, if its configuration is valid apart from lacking one."""
+    completed = {**tree, "auth": {"cluster_secret": "${STAND_IN}"}}
+    create_if_new(settings_of(completed, {**os.environ, "STAND_IN": "x" * SECRET_CHARS_MIN}, file.name, file), file)
 
 
 def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, NodeSettings]:

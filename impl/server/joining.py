@@ -24,7 +24,7 @@ from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.source import Errors
 from impl.config.tls import PeerTlsSettings, peer_context
-from impl.host.private_files import exposed_mode
+from impl.server import local_secret
 from impl.server.config_file import settings_of
 from impl.server.configuration import SECRET_VARIABLE, NodeConfig, SharedConfig, check_files, wanted_cluster, with_data
 from impl.storage.layout import JOINED
@@ -74,7 +74,7 @@ def from_cluster(
         url: The nodes to ask, as in `cluster://host1:8080,host2:8080`.
         disks: The directories given with `--data`. If there are any, they replace the configured disks, and a copy of
             the configuration is saved in them.
-        secret_file: The file with the cluster secret, or None to read AMBERIO_SECRET.
+        secret_file: The file with the cluster secret, or None to look for it as `secret_of` does.
         wait_s: How long to retry while no node responds.
 
     Raises:
@@ -169,27 +169,20 @@ def seeds_of(url: str) -> list[Address]:
 
 
 def secret_of(environment: Mapping[str, str], file: Path | None) -> str:
-    """Return the cluster secret from a file, or from the variable AMBERIO_SECRET if `file` is None.
+    """Return the cluster secret from `file`, or else AMBERIO_SECRET, or else `cluster.secret` in the working directory.
 
     Raises:
         ConfigError: The secret is missing or empty, or the file is unreadable or is readable by other users.
     """
-    if file is None:
-        if not environment.get(SECRET_VARIABLE):
-            raise ConfigError(
-                f"the environment has no {SECRET_VARIABLE}, the cluster's secret; export it, or give --secret-file"
-            )
-        return environment[SECRET_VARIABLE]
-    try:
-        mode = exposed_mode(file)
-        text = file.read_text(encoding="utf-8").strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise ConfigError(f"--secret-file {file}: cannot be read: {error}") from None
-    if mode:
-        raise ConfigError(f"--secret-file {file}: others can read it (mode {mode}); chmod 600 it")
-    if not text:
-        raise ConfigError(f"--secret-file {file}: it is empty; write the cluster's secret into it")
-    return text
+    if file is not None:
+        return local_secret.read_secret(file, f"--secret-file {file}")
+    if secret := environment.get(SECRET_VARIABLE):
+        return secret
+    if (local := Path(local_secret.NAME)).exists():
+        return local_secret.read_secret(local, local.name)
+    raise ConfigError(
+        f"the environment has no {SECRET_VARIABLE}, the cluster's secret; export it, or give --secret-file"
+    )
 
 
 def _fetch(

@@ -22,6 +22,25 @@ NAME: Final = "cluster.json"
 log = structlog.get_logger(__name__)
 
 
+def create_once(path: Path, content: bytes) -> bool:
+    """Write a private file atomically and durably unless it exists, and return whether it is new. Raises OSError."""
+    make_directory_durably(path.parent)
+    with tempfile.NamedTemporaryFile(dir=path.parent, prefix=path.name, suffix=".tmp") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+        try:
+            os.link(file.name, path)  # unlike a rename, it does not replace what is there
+        except FileExistsError:
+            return False
+    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
+    return True
+
+
 class DirectoryFile:
     """The cluster record in the file `cluster.json` of one directory, which is created on the first write."""
 
@@ -49,23 +68,9 @@ class DirectoryFile:
             ConfigError: The file cannot be written.
         """
         try:
-            make_directory_durably(self._directory)
-            with tempfile.NamedTemporaryFile(dir=self._directory, prefix=NAME, suffix=".tmp") as file:
-                file.write(record)
-                file.flush()
-                os.fsync(file.fileno())
-                try:
-                    os.link(file.name, self._file)  # unlike a rename, it does not replace what is there
-                except FileExistsError:
-                    return self._file.read_bytes(), False
-            directory = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(directory)
-            finally:
-                os.close(directory)
+            return (record, True) if create_once(self._file, record) else (self._file.read_bytes(), False)
         except OSError as error:
             raise ConfigError(f"{self._file}: cannot be written: {error.strerror}; check disks[].path") from None
-        return record, True
 
     def read_intact(self) -> bytes | None:
         """Return the file's content, or None if the file is missing, unreadable or not valid JSON."""
