@@ -1,4 +1,4 @@
-"""Hand-written traces of a stripe with one shard. TLC refuses those in which a node neglects a duty."""
+"""Constructed traces of a stripe with one shard. TLC refuses those in which a node neglects a duty."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Hand-written traces of nodes that lose a disk or a row, and recover: the events of spec/register/Healing.tla.
+"""Constructed traces of nodes that lose a disk or a row, and recover: the events of spec/register/Healing.tla.
 
 They are built like those in tiering_traces.py. The cluster has a fourth node, which is no replica, but must learn of a
 lost disk like any other.
@@ -112,7 +112,7 @@ def _nodes(entries: Sequence[TraceEntry]) -> list[str]:
 
 
 def healing_traces() -> list[TraceBuilder]:
-    """Return the valid hand-written traces of healing. Each ends with events that show the resulting state."""
+    """Return the valid constructed traces of healing. Each ends with events that show the resulting state."""
     return [script(HealingBuilder(script.__name__.replace("_", " "))) for script in _VALID]
 
 

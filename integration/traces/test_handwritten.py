@@ -1,7 +1,7 @@
 """Traces about the origin: valid traces are accepted, and a false one is refused for the one condition that it
 breaks.
 
-The traces are written by hand (tiering_traces.py). Corrupted copies of them are among those in test_corruptions.py.
+The traces are constructed (tiering_traces.py). Corrupted copies of them are among those in test_corruptions.py.
 """
 
 import json

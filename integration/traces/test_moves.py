@@ -1,4 +1,4 @@
-"""Hand-written traces of a slot that moves from n3 to n4. TLC refuses those in which a node neglects a duty."""
+"""Constructed traces of a slot that moves from n3 to n4. TLC refuses those in which a node neglects a duty."""
 
 from collections.abc import Sequence
 from pathlib import Path

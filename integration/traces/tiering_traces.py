@@ -1,4 +1,4 @@
-"""Small, valid, hand-written traces of nodes that ship objects to an origin, which tests then corrupt.
+"""Small, valid, constructed traces of nodes that ship objects to an origin, which tests then corrupt.
 
 A `TraceBuilder` builds the trace of one path, event by event. It fills in what each event must record about the past,
 so that a test states only what matters to it. A test can override any field to write a false trace.
@@ -324,7 +324,7 @@ def group() -> dict[str, Any]:
 
 
 def tiering_traces() -> list[TraceBuilder]:
-    """Return the valid hand-written traces of paths that are shipped to an origin."""
+    """Return the valid constructed traces of paths that are shipped to an origin."""
     return [script(TraceBuilder(script.__name__.replace("_", " "))) for script in _VALID]
 
 

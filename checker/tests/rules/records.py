@@ -1,4 +1,4 @@
-"""Tiny handwritten runs, for testing the checker's Python rules without replaying a trace."""
+"""Tiny constructed runs, for testing the checker's Python rules without replaying a trace."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
