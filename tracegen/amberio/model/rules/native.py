@@ -40,7 +40,8 @@ def put_blob(request: Request) -> Document:
         bucket.generations[key] = request.chosen("Generation")
     response = {**_written(bucket, key), "slot_id": ANY, "etag": etag, "size_bytes": len(body)}
     blob_id = ANY if request.step.is_concurrent else _blob_id(version)  # there is none if it is deleted by then
-    return response if version.id == NULL else response | {"version": version.id, "blob_id": blob_id}
+    of_version = {"version": version.id, "blob_id": blob_id, "chunks_stored": ANY}
+    return response if version.id == NULL else response | of_version
 
 
 @rule("native:DeleteBlob", is_idempotent=True)
@@ -63,7 +64,8 @@ def delete_blob(request: Request) -> Document:
     else:
         bucket.remove(key, NULL)
     if version and (version.is_marker or _has_query(request)):
-        return _written(bucket, key) | {"version": version.id, "delete_marker": version.is_marker or None}
+        removal = dict.fromkeys(("deleted", "tombstoned"), True if named else None)
+        return _written(bucket, key) | {"version": version.id, "delete_marker": version.is_marker or None} | removal
     return _written(bucket, key)
 
 
