@@ -11,7 +11,7 @@ import typer
 from rich.table import Table
 
 from impl.api.admin.origins import Attachment, CacheStatus, Decision, Dropped, Flushed, PinStatus, Warmed
-from impl.api.native import api
+from impl.api.native.inputs import PREFIX
 from impl.base.units import duration, size
 from impl.cli import origin_options as options
 from impl.cli.declarations import command, group
@@ -403,7 +403,7 @@ def _for_each(session: Session, named: str, route: str, verb: str) -> None:
     paths: Iterable[tuple[str, bool]] = ((named, False),)
     if named.endswith("/"):
         with_deleted = "true" if route == "restore" else "false"  # a delete marker may hide versions
-        pages = session.pages(f"{api.PREFIX}/blobs", prefix=named, exact="true", include_deleted=with_deleted)
+        pages = session.pages(f"{PREFIX}/blobs", prefix=named, exact="true", include_deleted=with_deleted)
         paths = ((item["path"], item["deleted"]) for page in pages for item in page["items"])
     done = failed = 0
     may_be_evicted = False

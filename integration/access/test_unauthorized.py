@@ -81,7 +81,7 @@ def test_a_bucket_owner_reaches_its_objects_through_s3_and_the_native_api(nodes:
 
 
 def test_resources_outside_buckets_need_a_root_key(nodes: Nodes) -> None:
-    for target in ("blobs/no-bucket/a", "blobs/alone", f"blobs?prefix={BUCKET}", "blobs", "nodes", "archive"):
+    for target in ("blobs/no-bucket/a", "blobs/alone", f"blobs?prefix={BUCKET}", "blobs", "nodes", "archive/index"):
         path = f"/_/api/v1/{target}"
         assert [nodes.ask_as(who, "GET", path).status for who in ("alice", "bob", "nobody")] == [403] * 3
         assert nodes.ask_as("root", "GET", path).status in (200, 404)
