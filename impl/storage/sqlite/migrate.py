@@ -96,6 +96,8 @@ COPIES: Final = 4
 
 The data may be written as a backup, as new rows, to the log, and once more to repair corrupt pages.
 """
+UNCHECKED_COPIES: Final = 8
+"""The same for format 4, whose small rows become three times as large with their checksums, summaries and indexes."""
 SPARE_BYTES: Final = 16 * 1024 * 1024
 """The free space that a migration needs in addition to the copies of the data, for its transaction and for startup."""
 
@@ -240,7 +242,8 @@ def _open(file: Path, vfs: str | None) -> apsw.Connection:
 def _require_space(connection: apsw.Connection, to: Path, vfs: str | None) -> None:
     if vfs is not None:
         return  # a simulated disk reports itself when it is full
-    size_bytes = int(connection.pragma("page_count")) * int(connection.pragma("page_size")) * COPIES
+    copies = UNCHECKED_COPIES if connection.pragma("user_version") == convert.UNCHECKED else COPIES
+    size_bytes = int(connection.pragma("page_count")) * int(connection.pragma("page_size")) * copies
     if to.exists():
         size_bytes += to.stat().st_size  # kept until the new copy is whole
     free_bytes = shutil.disk_usage(to.parent).free

@@ -1,6 +1,7 @@
 """A migration keeps all data, and an interrupted migration leaves either the old or the new format intact."""
 
 import itertools
+import re
 import shutil
 from collections import namedtuple
 from contextlib import closing
@@ -299,3 +300,18 @@ def test_an_unreadable_row_keeps_its_bytes_and_reads_as_corrupt(tmp_path: Path, 
         with pytest.raises(CorruptRows):
             view_of(connection).read_all(["small"])
         assert view_of(connection).read_all(["gone"]) == {"gone": old_registers()["gone"]}
+
+
+@pytest.mark.parametrize("number", convert.FORMATS)
+def test_the_space_that_a_conversion_asks_for_holds_the_backup_the_copy_and_the_log(
+    tmp_path: Path, number: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rows = [old_row(f"bucket/{at}", old_registers()["small"], number) for at in range(3000)]
+    make_old(file := tmp_path / "registers.db", rows, number=number)
+    old_bytes = file.stat().st_size
+    with monkeypatch.context() as patch, pytest.raises(DiskFull) as refused:
+        patch.setattr(shutil, "disk_usage", lambda path: namedtuple("usage", "free")(0))
+        database.open_database(file)
+    (asked,) = re.findall(r"(\d+) bytes are needed", str(refused.value))
+    database.open_database(file).close()
+    assert int(asked) - migrate.SPARE_BYTES >= old_bytes + 2 * file.stat().st_size
