@@ -46,7 +46,7 @@ class Rumour(msgspec.Struct, frozen=True, array_like=True):
         age: The version of the status. Only the node itself raises it, and a higher age wins.
         health: A value of `Health`.
         drains: Whether the node has announced that it wants no new work.
-        is_degraded: Whether the node has announced a failed disk. Older releases ignore this field.
+        is_degraded: Whether the node has announced a failed disk.
     """
 
     node: str

@@ -17,6 +17,7 @@ from impl.cluster.peers import Peers
 from impl.cluster.wire import DiskGeneration
 from impl.node.startup.settings_record import Presenting, SettingsRecord
 from impl.protocol.upgrade import NEWEST
+from impl.storage.layout import AGREED_SETTINGS
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.logged import Logged, contents, log_in_etcd
 
@@ -167,6 +168,11 @@ def test_a_node_serves_only_with_values_that_the_cluster_has(
         if value.isupper():
             record.confirm()
     assert record.may_serve(("n2", "n3"), agreeing, is_disputed) == serves
+
+
+def test_a_removed_setting_in_the_record_of_an_earlier_release_is_no_change(tmp_path: Path) -> None:
+    (tmp_path / AGREED_SETTINGS).write_text('{"values": {"key": "a", "log.address": "None"}, "is_withdrawn": false}')
+    assert SettingsRecord({tmp_path: RealDisk()}, {"key": "a"}).may_serve(("n2", "n3"), {}, is_disputed=False)
 
 
 @pytest.mark.parametrize(

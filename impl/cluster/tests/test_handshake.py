@@ -6,7 +6,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.cluster import handshake
-from impl.cluster.handshake import HELLO, PROOF, TARGET, Dialling, Greeting, Hello, LinkRefused, NodeIdentity, greet
+from impl.cluster.handshake import (
+    HELLO,
+    PROOF,
+    TARGET,
+    TEXT_MAX,
+    Dialling,
+    Greeting,
+    Hello,
+    LinkRefused,
+    NodeIdentity,
+    greet,
+)
 from impl.cluster.secret import Secret
 
 SECRET = Secret("0123456789abcdef")
@@ -106,6 +117,14 @@ def test_any_byte_changed_in_either_greeting_ends_the_handshake(data: st.DataObj
             dialling.check_response(bytes(changed).removesuffix(b"\r\n\r\n"))
         else:
             respond(bytes(changed))
+
+
+@pytest.mark.parametrize("protocol", [b"amberio-rpc/1", b"amberio-rpc/8", b"amberio-rpc/9"])
+def test_a_node_of_an_earlier_release_is_told_that_the_upgrade_needs_a_stop(protocol: bytes) -> None:
+    with pytest.raises(LinkRefused) as refused:
+        greet(SECRET, NodeIdentity("n2", 9, "c0ffee"), 1, NONCES[1], ("n1",), {b"upgrade": protocol})
+    assert refused.value.reason == "version" and "needs a stop: stop all nodes" in str(refused.value)
+    assert len(f"version: {refused.value}") <= TEXT_MAX, "the caller shows only this much"
 
 
 def test_a_response_from_another_handshake_is_refused() -> None:

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from impl.api.tests.double import NodeDouble
 from impl.base.errors import BadSeal, KeyUnavailable
 from impl.config.storage import DEFAULT_KEY
-from impl.keys.master import SEALED
 from impl.keys.tests.rig import keys_of
 
 KEYS = keys_of(NodeDouble()).keys
@@ -68,8 +67,3 @@ def test_a_token_shows_no_fingerprint_and_opens_as_long_as_its_key_is_configured
     for keys, context in ((both, "another purpose"), (keys_of(node, "new"), "session")):
         with pytest.raises(BadSeal):
             keys.open(token, context)
-
-
-def test_tokens_keep_their_former_format_until_an_upgrade_is_finalized(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(NodeDouble, "has", lambda *_: False)
-    assert SEALED.fullmatch(asyncio.run(keys_of(NodeDouble()).seal_token(b"secret", "")))

@@ -135,11 +135,12 @@ def test_a_replica_cannot_have_the_id_of_another_version_or_a_malformed_one(meth
     asyncio.run(check())
 
 
-@pytest.mark.parametrize("old", ["near", "far"])
-def test_a_replica_has_an_id_of_its_own_until_both_clusters_are_upgraded(old: str) -> None:
+def test_the_replica_of_a_version_without_a_global_id_gets_an_id_of_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Release 0.1 stored such versions."""
+    monkeypatch.setattr("impl.services.objects.writers.new_global_id", lambda *_: "")
+
     async def check() -> None:
         await (sites := Sites()).open()
-        getattr(sites, old).node.has = lambda _: False
         await sites.far.request("PUT", f"/{PATH}")
         await sites.near.request("PUT", f"/{PATH}")
         await sites.near.request("PUT", f"/{PATH}", "tagging", TAGS.format(1).encode())
