@@ -187,5 +187,5 @@ dist: docs image  ## build a release in build/dist: source archive, wheel, image
 	tar --create --gzip --file "amberio-$$version-manual.tar.gz" --directory .. --transform "s/^docs/amberio-$$version-manual/" docs
 	sha256sum amberio-* | tee SHA256SUMS
 
-fixtures: .venv/.ready  ## record the formats and interfaces of a new release, RELEASE=1.1.0, which later ones must keep
-	$(BIN)/python -m integration.stability.record $(RELEASE)
+fixtures: .venv/.ready  ## have a commit's own code record its data and interfaces, COMMIT=main, which later ones must keep
+	$(BIN)/python -m integration.stability.record "$(COMMIT)"

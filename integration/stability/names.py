@@ -8,6 +8,7 @@ it, and ends with `!` if the member is required. The only compatible changes are
 import dataclasses
 import inspect
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
@@ -18,7 +19,6 @@ from checker.cli.main import EXIT_CODES as CHECKER_CODES
 from checker.trace.manifest import json_schema as manifest_schema
 from checker.verdict import Verdict
 from ci.reference.configuration import keys
-from impl.protocol.upgrade import VERSIONS
 from integration.support.packages import ROOT
 from tracegen.cli.main import EXIT_CODES as TRACEGEN_CODES
 from tracegen.core import system
@@ -39,21 +39,27 @@ def text_of(members: Members) -> str:
     return "".join(f"{owner} {' '.join(own)}\n" for owner, own in owners.items())
 
 
-def breaks(frozen: str, current: str) -> list[str]:
+def breaks(frozen: str, current: str, changelog: str = "") -> list[str]:
     """Compare two listings of an interface, and return a message for each incompatible change.
 
     A change is incompatible if `current` removes or alters a member of `frozen`, or adds a required member to an
-    existing owner (a class, function or section).
+    existing owner (a class, function or section). A change is left out if `changelog` has the member's full name as
+    code, such as `log.lease_s`. A choice must follow its setting's name, and a function's name covers its parameters.
     """
     before, now = (
         {owner: set(members) for owner, *members in map(str.split, text.splitlines())} for text in (frozen, current)
     )
-    found = []
+    found: list[tuple[str, str, str]] = []
     for owner, members in before.items():
         own = now.get(owner, set())
-        found += (f"{owner} has lost {member}" for member in sorted(members - own))
-        found += (f"{owner} now requires {member}" for member in sorted(own - members) if member.endswith("!"))
-    return found
+        found += ((owner, "has lost", member) for member in sorted(members - own))
+        found += ((owner, "now requires", member) for member in sorted(own - members) if member.endswith("!"))
+    quoted = re.findall("`([^`]+)`", changelog)
+    return [
+        f"{owner} {change} {member}"
+        for owner, change, member in found
+        if not any(re.search(_name_pattern(owner, member), code) for code in quoted)
+    ]
 
 
 def settings() -> Members:
@@ -73,7 +79,7 @@ def traces() -> Members:
 
 
 def manifests() -> Members:
-    # The fixture of 1.0.0 knows the class MappedStep as Step. No manifest contains either name.
+    # The listings of earlier commits know the class MappedStep as Step. No manifest contains either name.
     for owner, member in _schema(manifest_schema()):
         yield owner.replace("MappedStep", "Step"), member.replace("MappedStep", "Step")
     yield from ((f"verdict:{owner}", member.rstrip("!")) for owner, member in _schema(msgspec.json.schema(Verdict)))
@@ -95,20 +101,22 @@ def exit_codes() -> Members:
             yield from ((f"{program}:{command}", str(code)) for code, meaning in enumerate(meanings) if meaning)
 
 
-def versions() -> Members:
-    version, formats = max(VERSIONS.items())  # older rows leave the table
-    yield str(version), f"{formats.link_protocol},{formats.sqlite_format},{formats.keyvalue_format}"
-    yield from ((str(version), f"{name}!") for name in sorted(feature.name for feature in formats.features))
-
-
 LISTS: Final[Mapping[str, Callable[[], Members]]] = {
     "settings": settings,
     "traces": traces,
     "manifests": manifests,
     "plugins": plugins,
     "exit-codes": exit_codes,
-    "versions": versions,
 }
+
+
+def _name_pattern(owner: str, member: str) -> str:
+    """Return the regular expression for the name under which users know a member."""
+    owner = owner.rpartition(":")[2].removesuffix("()").strip(".")
+    is_signature = re.match(r"class$|\(\)$|\d*:", member)
+    name = owner if is_signature else f"{owner}.{re.split('[:=~!]', member)[0]}".strip(".")
+    choice = rf"\W+{re.escape(member.partition('~')[2])}" if "~" in member else ""
+    return rf"(?<![\w.]){re.escape(name)}{choice}(?![\w.])"
 
 
 def _schema(schema: Mapping[str, Any]) -> Members:

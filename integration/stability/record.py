@@ -1,4 +1,4 @@
-"""The script behind `make fixtures RELEASE=1.1.0`, which records a release's compatibility fixtures.
+"""The script behind `make fixtures COMMIT=REVISION`, which has a commit's own code write its fixtures.
 
 See docs/reference/stability.md.
 """
@@ -8,51 +8,71 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
 
-from checker.tests.conftest import LockRun
-from integration.stability import links, names, sites
-from integration.support.packages import ROOT
-from tracegen.amberio.cluster.upgrades import running_from, unpacked
-from tracegen.systems.loading import TOY
+from integration.stability import digests, names, origin
+from integration.stability.commits import Capability, Commit
+from integration.stability.filling import Filler
+from integration.stability.recording import Recording, pack
+from integration.stability.sites import SITES, settings_of, site_of
+from integration.support.cluster import running
+from tracegen.core.host import without_credentials, without_proxies
 
-FIXTURES: Final = Path(__file__).with_name("fixtures")
 
-
-def record(
-    release: Annotated[str, typer.Argument(help="The name of its folder, such as 1.1.0.")],
-    source: Annotated[
-        str | None, typer.Option(help="Only disk and wire, of this revision, directory or wheel.")
-    ] = None,
-) -> None:
-    """Record this checkout's disk formats, wire protocol and stable interfaces as the fixtures of a release."""
-    if (FIXTURES / release).exists():
-        sys.exit(f"{FIXTURES / release} exists, and fixtures are never rewritten; name a new release")
-    directory = unpacked(source) if source else None
-    with tempfile.TemporaryDirectory() as scratch:
+def record(revision: Annotated[str, typer.Argument(help="A revision of git, such as main.")]) -> None:
+    """Run a commit's server from the history of git, and save what it stores and answers as its fixtures."""
+    try:
+        commit = Commit.of(revision)
+    except subprocess.CalledProcessError:
+        sys.exit(f"{revision!r} names no commit; use `make fixtures COMMIT=main`")
+    if commit.folder.exists():
+        sys.exit(f"{commit.folder} exists, and fixtures are never rewritten")
+    isolated = without_proxies(without_credentials(os.environ))
+    os.environ.clear()
+    os.environ.update({name: value for name, value in isolated.items() if not name.startswith("AMBERIO_")})
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each node would compile the commit again
+    with tempfile.TemporaryDirectory(prefix="amberio-") as scratch:
         (folder := Path(scratch, "fixtures")).mkdir()
-        for name in sites.SITES:
-            sites.record(name, Path(scratch, name), folder, directory)
-        command = running_from(directory or ROOT, (sys.executable, "-m", links.__name__, str(folder)))
-        subprocess.run(command, env=os.environ | {"PYTHONPATH": str(ROOT)}, check=True)
-        if directory is None:
-            _record_interfaces(folder)
-        shutil.copytree(folder, FIXTURES / release)
+        for name in SITES:
+            print(f"recording the site {name} with {commit.name}", flush=True)
+            record_site(name, commit, Path(scratch, name), folder / f"{name}.tar.xz")
+        if commit.has(Capability.STABLE_INTERFACES):
+            script = Path(__file__).with_name("record_interfaces.py")
+            command = [sys.executable, "-P", str(script), str(folder / "interfaces"), *names.LISTS]
+            subprocess.run(command, cwd=commit.tree(), env=os.environ | {"PYTHONPATH": str(commit.tree())}, check=True)
+        shutil.copytree(folder, commit.folder)
+    digests.add_new_files()
 
 
-def _record_interfaces(folder: Path) -> None:
-    for name, members in names.LISTS.items():
-        (folder / f"{name}.txt").write_text(names.text_of(members()))
-    shutil.copy(ROOT / "examples/deploy/compose/cluster.yaml", folder / "config.yaml")
-    (folder / "plugin").mkdir()
-    for name in ("system.py", "system.toml", "server.py"):
-        shutil.copy(TOY / name, folder / "plugin" / f"{name}.txt")  # so that no formatter changes it
-    lock = LockRun(folder / "lock")
-    lock.turns(2)
-    lock.write()
+def record_site(name: str, commit: Commit, root: Path, file: Path) -> None:
+    """Run one of the `SITES` in the new directory `root` with a commit's code, fill it, and save it as `file`."""
+    port = origin.port_of(commit)
+    recording = Recording(settings=settings_of(name, commit, f"http://127.0.0.1:{port}"))
+    (root / "archive" if name == "single" else root).mkdir(parents=True)
+    with ExitStack() as stack:
+        server = stack.enter_context(origin.serving(port, [])) if name == "tiered" else None
+        site = stack.enter_context(running(site_of(root, recording.settings, code=commit)))
+        filler = Filler(site, commit, recording)
+        if server:
+            filler.tiered(server)
+        elif name == "cluster":
+            filler.cluster()
+        else:
+            filler.single()
+        for node in site.names:
+            if node == "n3":  # a disk as a crash leaves it must open too
+                site.kill(node)
+            else:
+                assert site.stop(node) == 0, site.log(node)
+        objects = origin.contents() if server else []
+    recording.keys, recording.origin_port = site.keys, port if server else None
+    recording.origin_objects = [saved for saved, _ in objects]
+    assert not {*recording.unshipped} & {(saved.bucket, saved.key) for saved in recording.origin_objects}
+    pack(recording, [body for _, body in objects], root, file)
 
 
 if __name__ == "__main__":

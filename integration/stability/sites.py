@@ -1,118 +1,155 @@
-"""Two small deployments whose files one release records and later releases must still read.
+"""The sites that each commit records: their configurations, and the nodes that run them with any commit's code.
 
-The site `cluster` has three nodes, and the site `single` has one node with two disks.
+| Site | Nodes | Origins |
+|---|---|---|
+| `cluster` | three, with erasure coding | none |
+| `single` | one with two disks, the `files` engine and a log tier | a directory, written through |
+| `tiered` | one with two disks, which evicts | S3, written back; buckets with their own origins of each mode |
 """
 
-import hashlib
 import json
 import re
-import tarfile
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from integration.support.cluster import Nodes, Reply, running, wait_until
-from integration.support.lost_site import RECOVERABLE
-from integration.support.presets import DIRECTORY_ARCHIVE
-from tracegen.amberio.cluster.scripting import completion, versioning
-from tracegen.amberio.cluster.upgrades import running_from
+from botocore.auth import S3SigV4Auth, SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 
-SMALL: Final = RECOVERABLE.plus(
-    initial_cluster={"replication": {"total_slots": 4}}, s3={"part_bytes_min": 1}, advanced={"head_versions_max": 2}
-)
-CLUSTER: Final = SMALL.plus(
-    bodies={"rules": [{"prefix": "coded/", "rs": {"k": 2, "m": 1}}]},
-    trace={"enabled": True, "directory": "$ROOT/traces"},
-)
-# its origin has a checkpoint, the records of versions, and the runs of a log
-SINGLE: Final = SMALL.plus(
-    storage={"engine": "files"},
-    archive=DIRECTORY_ARCHIVE | {"mode": "write_through"},
-    log={"backend": "file", "directory": "$ROOT/log", "buckets": ["logged"], "ship_every_s": 0.05, "lease_s": 1},
-)
-SITES: Final = {"cluster": (3, CLUSTER), "single": (1, SINGLE)}
-LARGE: Final = b"larger than a head " * 4000
-HEADERS: Final = ("etag", "content-type", "x-amz-meta-colour", "x-amz-version-id", "x-amz-server-side-encryption")
-_DISPOSABLE: Final = re.compile(r"/(reserve|lock|cache-[^/]*|locks/.*|audit[^/]*|[^/]*-shm)$")
+from integration.stability.commits import Capability, Commit
+from integration.support.cluster import PROGRAM, Nodes, Reply
+from integration.support.presets import Sections, merged
+
+SITES: Final = ("cluster", "single", "tiered")
+KEYS: Final = {name: (f"AKIA{name.upper()}", f"the-secret-of-{name}") for name in ("root", "alice", "bob")}
+"""The id and the secret of each account's access key in the credentials file."""
+ORIGIN_KEY: Final = {"access_key_id": "origin", "secret_access_key": "the-secret-of-the-origin"}
+HERE: Final = "/proc/self/cwd"
+"""The start of each path in a configuration, which the nodes find in their working directory.
+
+Nodes store the absolute paths of their disks and origins, and take another path for another origin. With this start,
+the paths are the same wherever a site is unpacked.
+"""
+CACHE_BYTES: Final = 4 * 2**20
+ADMIN: Final = "/_admin/v1"
 
 
 @dataclass
 class Site(Nodes):
-    """A test cluster that runs the release unpacked in `source`, or this checkout if `source` is None."""
+    """A test cluster that runs a given configuration, in which `HERE` stands for `root`.
 
-    source: Path | None = None
+    Attributes:
+        settings: The configuration. `$n1` stands for the address of n1, and `$n1-nbd` for its address for NBD.
+        keys: The id and secret of the access key with which each caller signs its requests.
+        code: The commit whose server runs, or None for this checkout.
+        recovers_from: If set, the nodes start with `amberio recover` and these arguments.
+    """
+
+    settings: Sections = field(default_factory=dict)
+    keys: dict[str, tuple[str, str]] = field(default_factory=lambda: dict(KEYS))
+    code: Commit | None = None
+    recovers_from: tuple[str, ...] = ()
+
+    def config(self, node: str) -> Path:
+        """Return the path of the configuration file, writing it only once because `recover` adds to it."""
+        file = self.root / "config.yaml"
+        if not file.exists():
+            self.root.mkdir(parents=True, exist_ok=True)
+            self.write_keys(
+                {"access_key_id": key, "secret": secret, "name": name, "root": name == "root"}
+                for name, (key, secret) in KEYS.items()
+            )
+            file.touch(0o600)
+            file.write_text(re.sub(r"\$([\w-]+)", lambda name: self.address(name[1]), json.dumps(self.settings)))
+        return file
 
     def command(self, node: str) -> list[str]:
-        command = super().command(node)
-        return list(running_from(self.source, command)) if self.source else command
+        action = ("recover", *self.recovers_from) if self.recovers_from else ("start",)
+        if self.code:
+            self.environment = {"PYTHONPATH": str(self.code.tree())}
+        return [*PROGRAM, *action, "--conf", str(self.config(node)), "--node", node]
 
-
-def site(name: str, root: Path, source: Path | None = None) -> Site:
-    count, preset = SITES[name]
-    return Site(root, count, preset=preset, source=source, disk_names=("",) if count > 1 else ("a", "b"))
-
-
-def record(name: str, root: Path, folder: Path, source: Path | None) -> None:
-    """Run and fill one of the `SITES` under `root`, and save it as a compatibility fixture in `folder`.
-
-    `NAME.tar.xz` gets the nodes' files, and `NAME.json` the responses that nodes must give from those files. `source`
-    is the directory of the release to run, or None for this checkout.
-    """
-    with running(site(name, root, source)) as nodes:
-        targets = _fill(nodes, "photos") + _fill(nodes, "coded" if name == "cluster" else "logged")
-        nodes.iam("CreateUser", UserName="carol")
-        if name == "cluster":
-            nodes.json("members", "limit", "32M")
-            nodes.json("cluster", "heal")
-        else:
-            wait_until(lambda: (log := nodes.request("GET /_admin/v1/log").json)["hwm"] == log["last"])
-            nodes.json("cluster", "checkpoint")
-        expected = {target: digest(nodes.request(f"GET {target}")) for target in targets}
-        for node in nodes.names:
-            assert nodes.stop(node) == 0
-    (folder / f"{name}.json").write_text(json.dumps(expected, indent=1) + "\n")
-    with tarfile.open(folder / f"{name}.tar.xz", "w:xz") as archive:
-        for directory in filter(Path.is_dir, sorted(root.iterdir())):
-            archive.add(directory, directory.name, filter=lambda each: None if _DISPOSABLE.search(each.name) else each)
-
-
-def unpack(name: str, folder: Path, root: Path) -> Mapping[str, str]:
-    """Extract a recorded site from `folder` into `root`, and return the expected `digest` for each GET target."""
-    with tarfile.open(folder / f"{name}.tar.xz") as archive:
-        archive.extractall(root, filter="tar")
-    expected: Mapping[str, str] = json.loads((folder / f"{name}.json").read_bytes())
-    return expected
-
-
-def digest(reply: Reply) -> str:
-    """Summarize a response in one comparable line: its status, a hash of its body, and the values of `HEADERS`."""
-    body = hashlib.sha256(reply.body).hexdigest()[:16] if reply.status == 200 else ""
-    return " ".join((str(reply.status), body, *(reply.headers.get(name, "-") for name in HEADERS)))
-
-
-def _fill(nodes: Nodes, bucket: str) -> list[str]:
-    """Create a bucket, write an object of each kind into it, and return the request targets that read them."""
-
-    def send(line: str, body: bytes = b"", **headers: str) -> Reply:
+    def send(
+        self, line: str, body: bytes = b"", by: str = "alice", headers: Mapping[str, str] | None = None, at: str = "n1"
+    ) -> Reply:
+        """Send a request such as `GET /photos`, signed with the key of `by` unless that is "anonymous"."""
         method, target = line.split()
-        reply = nodes.request(f"{method} /{bucket}{target.rstrip('/')}", body, **headers)
-        assert reply.status < 300, reply
-        return reply
+        request = AWSRequest(method, self.url(at) + target, dict(headers or {}), body)
+        if by != "anonymous":
+            signer, service = (SigV4Auth, "iam") if line == "POST /" else (S3SigV4Auth, "s3")
+            signer(Credentials(*self.keys[by]), service, "us-east-1").add_auth(request)
+        return self.ask(at, method, target, body, dict(request.headers))
 
-    send("PUT /")
-    send("PUT /small", b"small", content_type="text/plain", x_amz_meta_colour="amber")
-    send("PUT /large", LARGE)
-    send("PUT /deleted", b"deleted")
-    send("DELETE /deleted")
-    send("PUT /encrypted", b"secret", x_amz_server_side_encryption="AES256")
-    upload = re.findall("<UploadId>(.*?)<", send("POST /joined?uploads").body.decode())[0]
-    parts = [(n, send(f"PUT /joined?partNumber={n}&uploadId={upload}", LARGE[n:]).headers["etag"]) for n in (1, 2)]
-    send(f"POST /joined?uploadId={upload}", completion(parts).encode())
-    keys = ["small", "large", "deleted", "encrypted", "joined"]
-    if bucket == "photos":
-        send("PUT ?versioning", versioning("Enabled").encode())
-        ids = [send("PUT /versioned", b"%d" % number).headers["x-amz-version-id"] for number in range(5)]
-        send("DELETE /versioned")
-        keys += ["versioned", *(f"versioned?versionId={each}" for each in (ids[0], ids[-1]))]
-    return [f"/{bucket}/{key}" for key in keys]
+    def call(self, line: str, document: object = None, by: str = "root", at: str = "n1") -> Any:
+        """Send a request with a JSON document, assert that it succeeds, and return the decoded response."""
+        body = b"" if document is None else json.dumps(document).encode()
+        reply = self.send(line, body, by, {"content-type": "application/json"}, at)
+        assert reply.status < 300, (line, reply)
+        return json.loads(reply.body or b"null")
+
+    def s3_client(self, by: str = "alice") -> Any:
+        """Return a boto3 client for n1 that sends only the checksums that a call asks for."""
+        return self.client("n1", *self.keys[by], request_checksum_calculation="when_required")
+
+    def _monitor(self, node: str, target: str) -> Reply:
+        return self.send(f"GET {target}", by="root", at=node)
+
+
+def site_of(root: Path, settings: Sections, **fields: Any) -> Site:
+    """Return the cluster that a configuration describes, without starting it."""
+    return Site(root, len(settings["initial_cluster"]["nodes"]), settings=settings, cwd=root, **fields)
+
+
+def settings_of(name: str, commit: Commit, origin_url: str) -> dict[str, Any]:
+    """Return the configuration of one of the `SITES`, with all the settings for it that the commit knows."""
+    nodes = [
+        {
+            "node_id": node,
+            "bind_addr": f"${node}",
+            "disks": [{"path": f"{HERE}/disks/{node}{disk}"} for disk in (("",) if name == "cluster" else ("a", "b"))],
+            **({"nbd_bind_addr": f"${node}-nbd"} if commit.has(Capability.VOLUMES) else {}),
+        }
+        for node in (("n1", "n2", "n3") if name == "cluster" else ("n1",))
+    ]
+    master_keys = [{"name": key, "secret": f"the secret of the master key {key}"} for key in ("payroll", "default")]
+    targets: list[dict[str, object]] = [
+        {"name": "events", "kind": "file", "path": f"{HERE}/events"},
+        {"name": "offsite", "kind": "s3", "url": "http://$n1", "allow_http": True, **ORIGIN_KEY},
+    ]
+    common: dict[Capability | None, Sections] = {
+        None: {
+            "initial_cluster": {"nodes": nodes, "replication": {"total_slots": 4}},
+            "auth": {"cluster_secret": "the secret of the recorded cluster"},
+            "s3": {"credentials_file": f"{HERE}/keys.yaml"},
+        },
+        Capability.ADMIN_API: {"limits": {"lame_duck_s": 0}},
+        Capability.SMALL_PARTS: {"s3": {"part_bytes_min": 1}},
+        Capability.BUCKET_RULES: {"s3": {"rules": {"targets": [each | {"accounts": ["*"]} for each in targets]}}},
+        # without a master key named `default`, the tiered site derives one from the cluster's secret
+        Capability.ENCRYPTION: {
+            "s3": {"customer_keys_without_tls": True},
+            "encryption": {"keys": master_keys[:1] if name == "tiered" else master_keys},
+        },
+        Capability.VOLUMES: {"volumes": {"anonymous": ["nbd"]}},
+        Capability.CHECKPOINTS: {"recovery": {"lease_s": 2}},
+    }
+    log = {"backend": "file", "directory": f"{HERE}/log", "buckets": ["logged"], "ship_every_s": 0.05, "lease_s": 1}
+    directory = {"path": f"{HERE}/archive"}
+    bucket = {"bucket": "default", "endpoint": origin_url, "allow_http": True, "credentials": ORIGIN_KEY}
+    eviction = {"evict": True} if commit.has(Capability.ATTACHED_ORIGINS) else {"evict_above_bytes": 1}
+    own: dict[str, dict[Capability | None, Sections]] = {
+        "cluster": {Capability.ERASURE_CODING: {"bodies": {"rules": [{"prefix": "coded/", "rs": {"k": 2, "m": 1}}]}}},
+        "single": {
+            None: {"archive": {"archive_type": "directory", "directory": directory, "mode": "write_through"}},
+            Capability.FILES_ENGINE: {"storage": {"engine": "files"}},
+            Capability.LOG_TIER: {"log": log},
+        },
+        "tiered": {
+            None: {"archive": {"archive_type": "s3", "s3": bucket, "mode": "write_back", **eviction}},
+            Capability.ATTACHED_ORIGINS: {"cache": {"size_bytes": CACHE_BYTES}},
+        },
+    }
+    parts = (*common.items(), *own[name].items())
+    return merged(*(sections for needed, sections in parts if needed is None or commit.has(needed)))

@@ -101,6 +101,8 @@ class Nodes:
     waits_for_peers: bool = True
     seed: str = "n1"
     """The node through which any node beyond the initial `count` joins, without a configuration file."""
+    cwd: Path | None = None
+    """The working directory of the nodes, or None for that of the test."""
     forks: ClassVar[bool] = False
     """Whether nodes start by forking a preloaded process (forking.py), as in `make test` and the gate."""
 
@@ -202,10 +204,12 @@ class Nodes:
         command = [*self.command(node), *self.options]
         environment, log = {**os.environ, **self.environment}, self.root / f"{node}.log"
         if self.forks and forking.can_fork(command, self.environment):
-            self.processes[node] = forking.ForkedNode(command, environment, log)
+            self.processes[node] = forking.ForkedNode(command, environment, log, self.cwd)
         else:
             with log.open("ab") as file:
-                self.processes[node] = subprocess.Popen(command, stdout=file, stderr=file, env=environment)
+                self.processes[node] = subprocess.Popen(
+                    command, stdout=file, stderr=file, env=environment, cwd=self.cwd
+                )
 
     def stop(self, node: str) -> int:
         """Send SIGTERM to a node, wait until it exits, and return its exit code."""

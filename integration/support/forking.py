@@ -37,10 +37,10 @@ def can_fork(command: Sequence[str], variables: Mapping[str, str]) -> bool:
 class ForkedNode:
     """A forked node process with a subset of the interface of `subprocess.Popen`. Its output is appended to `log`."""
 
-    def __init__(self, command: Sequence[str], environment: Mapping[str, str], log: Path) -> None:
+    def __init__(self, command: Sequence[str], environment: Mapping[str, str], log: Path, cwd: Path | None) -> None:
         log.touch()
         self._command = command
-        self._process = _CONTEXT.Process(target=_run, args=(command, environment, log), daemon=True)
+        self._process = _CONTEXT.Process(target=_run, args=(command, environment, log, cwd), daemon=True)
         self._process.start()
         assert self._process.pid is not None
         self.pid = self._process.pid
@@ -63,10 +63,12 @@ class ForkedNode:
         self.send_signal(signal.SIGKILL)
 
 
-def _run(command: Sequence[str], environment: Mapping[str, str], log: Path) -> None:
+def _run(command: Sequence[str], environment: Mapping[str, str], log: Path, cwd: Path | None) -> None:
     with log.open("ab") as file:
         for stream in (sys.stdout, sys.stderr):
             os.dup2(file.fileno(), stream.fileno())
+    if cwd:
+        os.chdir(cwd)
     os.environ.clear()
     os.environ.update(environment)
     sys.argv = [entry_point.__file__, *command[len(PROGRAM) :]]

@@ -56,7 +56,7 @@ class Moto:
         received_bytes, sent_bytes: The total sizes of the request bodies and of the response bodies.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, port: int = 0) -> None:
         logging.getLogger("werkzeug").setLevel(logging.CRITICAL)
         self.trouble: Callable[[dict[str, Any]], Fault | None] = lambda _: None
         self.hold_s = 0.0
@@ -70,7 +70,7 @@ class Moto:
         self._now = 0
         self._lock = threading.Lock()
         self._application = DomainDispatcherApplication(create_backend_app)
-        self._server = make_server("127.0.0.1", 0, self, threaded=True, request_handler=MotoRequestHandler)
+        self._server = make_server("127.0.0.1", port, self, threaded=True, request_handler=MotoRequestHandler)
         self.url = f"http://127.0.0.1:{self._server.server_port}"
         self._thread = threading.Thread(target=self._server.serve_forever, name="moto", daemon=True)
         self._thread.start()
@@ -151,10 +151,13 @@ def _cut(environ: dict[str, Any]) -> None:
 
 
 @contextmanager
-def running() -> Iterator[Moto]:
-    """Run a Moto S3 server during a `with` block, with the minimum size of an upload's part lowered to one byte."""
+def running(port: int = 0) -> Iterator[Moto]:
+    """Run a Moto S3 server during a `with` block, with the minimum size of an upload's part lowered to one byte.
+
+    If `port` is 0, the server listens on any free port.
+    """
     smallest, moto.s3.models.S3_UPLOAD_PART_MIN_SIZE = moto.s3.models.S3_UPLOAD_PART_MIN_SIZE, 1
-    server = Moto()
+    server = Moto(port)
     try:
         yield server
     finally:
