@@ -10,6 +10,10 @@ class CannotCheck(Exception):
     """
 
 
+class Incompatible(CannotCheck):
+    """A run needs another release or other specs than those at hand. Nothing in the run may be changed."""
+
+
 def unexpected(error: BaseException) -> str:
     """Return the message for an unexpected exception: its type, text and source line, and a request to report it."""
     frame = traceback.extract_tb(error.__traceback__)[-1]

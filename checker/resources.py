@@ -1,6 +1,7 @@
 """Finds the files that are installed with Amberio, from a wheel or as an editable checkout."""
 
-from importlib import resources
+from functools import cache
+from importlib import metadata, resources
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -11,6 +12,15 @@ def package_directory(package: str) -> Path:
     Zipped packages are not supported, because TLC and Docker need real files.
     """
     return Path(str(resources.files(package))).resolve()
+
+
+@cache
+def release() -> str:
+    """Return the version of the installed Amberio, or "unknown" if it runs from sources that were not installed."""
+    try:
+        return metadata.version("amberio")
+    except metadata.PackageNotFoundError:
+        return "unknown"
 
 
 def specs() -> Path:

@@ -10,9 +10,27 @@ from checker.errors import CannotCheck
 from checker.resources import spec_file, specs
 from checker.trace import manifest as manifests
 from checker.trace.load import Traces, files_in, first_line, select_events
-from checker.untrusted import require_regular_files
+from checker.untrusted import read_json, require_format, require_regular_files
+from checker.verdict import SCHEMA, VERDICT_FILE
 
+RUN_FORMAT: Final = 2
+"""The format number of a run's directory, which is the field `schema` of its run.json.
+
+It covers run.json, history.ndjson, the copies of the specs, and the logs that have no number of their own.
+"""
 EARLIER: Final = "earlier"
+
+
+class RecordedSpecs(msgspec.Struct, frozen=True):
+    """The specs against which a run was recorded.
+
+    Attributes:
+        manifest: The manifest's name in `digests`.
+        digests: The SHA-256 of each file in hexadecimal, by the file's name in the run's archive of copies.
+    """
+
+    manifest: str
+    digests: dict[str, str]
 
 
 class RunFile(msgspec.Struct, frozen=True):
@@ -22,6 +40,8 @@ class RunFile(msgspec.Struct, frozen=True):
     file through a subclass.
 
     Attributes:
+        release: The version of Amberio that made the run, or "" if the run does not say.
+        specs: The specs against which the run was recorded, or None if the run does not say.
         manifest: The path of the manifest that checks the run.
         traces_only: Whether the run may lack the client history that the manifest would check.
         adequate: Whether the run did all that its scenario demands. If not, `inadequate` has the reasons.
@@ -32,6 +52,8 @@ class RunFile(msgspec.Struct, frozen=True):
     """
 
     id: str = ""
+    release: str = ""
+    specs: RecordedSpecs | None = None
     manifest: str = ""
     traces_only: bool = False
     history_checked_by: str = ""
@@ -58,14 +80,19 @@ class RunFile(msgspec.Struct, frozen=True):
 
     @classmethod
     def read(cls, run_dir: Path) -> Self:
-        """Read a run's run.json, or return the defaults if there is none. Raises CannotCheck if it is malformed."""
+        """Read a run's run.json, or return the defaults if there is none.
+
+        Raises CannotCheck if the file is malformed, and its subclass Incompatible if it has a newer format.
+        """
         path = run_dir / "run.json"
-        if not path.is_file():
-            return cls()
-        try:
-            return msgspec.json.decode(path.read_bytes(), type=cls)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise CannotCheck(f"{path}: {error}") from error
+        require_format(path, "schema", RUN_FORMAT)
+        return read_json(path, cls) if path.is_file() else cls()
+
+
+def require_known_formats(run_dir: Path) -> None:
+    """Raise Incompatible if a run's directory, or the verdict in it, has a newer format than this release reads."""
+    require_format(run_dir / "run.json", "schema", RUN_FORMAT)
+    require_format(run_dir / VERDICT_FILE, "schema", SCHEMA)
 
 
 def manifest_of(run_dir: Path, given: Path | None = None, more_dirs: Sequence[Path] = ()) -> Path:
@@ -125,8 +152,11 @@ def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
             yield f"{node} ended cleanly, but {last[node].path} has no end: it is incomplete"
 
 
-def recognised_manifest(run_dir: Path, more_dirs: Sequence[Path]) -> Path | None:
-    """Return the installed manifest that fits the nodes' traces, or None if there is none. Raises CannotCheck."""
+def recognised_manifest(run_dir: Path, more_dirs: Sequence[Path], installed: Path | None = None) -> Path | None:
+    """Return the installed manifest that fits the nodes' traces, or None if there is none. Raises CannotCheck.
+
+    `installed` is a folder with copies of Amberio's specs, to search instead of the installed ones.
+    """
     require_regular_files(run_dir)
     try:
         paths = [file.path for file in files_in((run_dir, *more_dirs))]
@@ -138,4 +168,4 @@ def recognised_manifest(run_dir: Path, more_dirs: Sequence[Path]) -> Path | None
     def has_any(kinds: set[str]) -> bool:
         return any(any(select_events(path, kinds, object)) for path in paths)
 
-    return manifests.recognise(specs(), first_line(paths[0]), has_any)
+    return manifests.recognise(installed or specs(), first_line(paths[0]), has_any)

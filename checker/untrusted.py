@@ -1,13 +1,14 @@
 """Handles the files of an untrusted run directory, which may have links, pipes and devices under any name."""
 
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
-from checker.errors import CannotCheck
+from checker.errors import CannotCheck, Incompatible
 
 _RECORDS: Final = ("*.json", "*.ndjson", "*.edn", "traces/*.ndjson")
+_Content = TypeVar("_Content")
 
 
 def require_regular_files(run: Path) -> None:
@@ -19,6 +20,32 @@ def require_regular_files(run: Path) -> None:
         for path in run.glob(pattern):
             if not path.is_file():
                 raise CannotCheck(f"{path}: is not a regular file; remove it from the run")
+
+
+def read_json(file: Path, view: type[_Content]) -> _Content:
+    """Return the content of a JSON file as the type `view`. Raises CannotCheck if it is unreadable or malformed."""
+    try:
+        return msgspec.json.decode(file.read_bytes(), type=view)
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise CannotCheck(f"{file}: {error}") from error
+
+
+def require_format(file: Path, field: str, newest: int) -> None:
+    """Raise Incompatible if the format number in a field of a JSON file is above `newest`.
+
+    Call this before decoding the file, because a later format may give any other field another type. A file that is
+    missing or malformed passes, and is left to its reader.
+    """
+    try:
+        number = read_json(file, dict[str, msgspec.Raw]).get(field) if file.is_file() else None
+        found = msgspec.json.decode(number, type=int) if number else 0
+    except (CannotCheck, msgspec.DecodeError):
+        return
+    if found > newest:
+        raise Incompatible(
+            f"{file} is from a later release of Amberio: its {field} is {found}, and this release reads up to "
+            f"{newest}; upgrade Amberio"
+        )
 
 
 def require_no_link(path: Path) -> None:

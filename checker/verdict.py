@@ -18,8 +18,10 @@ from checker.identity import NOT_RECOVERED, PROBLEM, Identity, gist
 from checker.operations import Operation
 from checker.schedule_coverage import ScheduleCoverage
 from checker.scope import Detail, Scope
+from checker.untrusted import read_json, require_format
 
 SCHEMA: Final = 1
+"""The format number of verdict.json, which `Verdict` defines."""
 VERDICT_FILE: Final = "verdict.json"
 Status = Literal["accepted", "refused", "unchecked"]
 ACCEPTED: Final = 0
@@ -38,6 +40,8 @@ RUN: Final = "run"
 The run must have done what its scenario demands, have reported no problem outside the protocol, and have records that
 agree with each other.
 """
+COMPATIBILITY: Final = "compatibility"
+"""The name of the check that a verdict has only if the run needs another release or other specs. It is unchecked."""
 
 
 class Conjunct(msgspec.Struct, frozen=True):
@@ -370,20 +374,26 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     def may_replace(self, earlier: "Verdict") -> bool:
         """Return whether this verdict may take the place of an earlier one on the same run.
 
-        A worse verdict always may. Any other must have all the checks, models, specs and formulas of the earlier one.
-        A better one may come from a weaker manifest, so it may only replace a replay that has failed to finish.
+        An unchecked verdict never may. Otherwise, a worse verdict always may, and any other must have all the checks,
+        models, specs and formulas of the earlier one. A better one may come from a weaker manifest, so it may only
+        replace a replay that has failed to finish.
         """
 
         def parts(verdict: Verdict) -> set[tuple[str, str]]:
             checks = {(check.name, model) for check in verdict.required for model in ("", check.model)}
             return checks | {(spec.name, each) for spec in verdict.scope.specs for each in spec.checked}
 
-        if earlier.known and not self.known and self.status == "accepted":
+        if self.status == "unchecked" or (earlier.known and not self.known and self.status == "accepted"):
             return False
         failed = {(check.name, check.status) for check in earlier.required if check.status != "accepted"}
         if _SEVERITY[self.status] < _SEVERITY[earlier.status] and not failed <= {(TRACE, "unchecked")}:
             return False
         return _SEVERITY[self.status] > _SEVERITY[earlier.status] or parts(earlier) <= parts(self)
+
+    @property
+    def is_incompatible(self) -> bool:
+        """Whether the run needs another release or other specs, so that nothing may be written into it."""
+        return any(check.name == COMPATIBILITY for check in self.checks)
 
     @property
     def exit_code(self) -> int:
@@ -469,11 +479,9 @@ def run_check(problems: Iterable[str], reasons: Iterable[str] = (), since_us: in
 
 
 def read_verdict(file: Path) -> Verdict:
-    """Read a verdict from a verdict.json file. Raises CannotCheck if the file is unreadable or malformed."""
-    try:
-        return msgspec.json.decode(file.read_bytes(), type=Verdict)
-    except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise CannotCheck(f"{file}: {error}") from error
+    """Read a verdict from a verdict.json file. Raises CannotCheck if the file is unreadable, malformed or newer."""
+    require_format(file, "schema", SCHEMA)
+    return read_json(file, Verdict)
 
 
 def recorded_verdict(run: Path) -> Verdict:

@@ -15,14 +15,17 @@ from typing import Final
 
 import msgspec
 
-from checker.errors import CannotCheck, unexpected
+from checker.errors import CannotCheck, Incompatible, unexpected
 from checker.history import HISTORY_FILE, TracedRun, find_model
+from checker.history.catalog import OF_AMBERIO
+from checker.provenance.choice import ChosenSpecs, WhichSpecs, chosen_specs
+from checker.provenance.releases import other_release
 from checker.replay import unconstrained
 from checker.replay.actions_taken import actions_taken
 from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
-from checker.run_file import RunFile, earlier_parts, manifest_of, recognised_manifest, unstopped
+from checker.run_file import RunFile, earlier_parts, recognised_manifest, unstopped
 from checker.scope import Detail, Scope, Unconstrained
 from checker.session import Session
 from checker.tla import tlc
@@ -33,7 +36,7 @@ from checker.trace.load import Traces, is_trace_folder
 from checker.trace.manifest import Manifest
 from checker.trace.piece import Piece
 from checker.untrusted import require_regular_files
-from checker.verdict import HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict, run_check
+from checker.verdict import COMPATIBILITY, HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict, run_check
 
 NOTHING_TO_CHECK: Final = "so there is nothing to check"
 REAL_TIME: Final = Detail(
@@ -65,6 +68,8 @@ class Options:
             unconstrained fields nor actions.
         session: A cache that supplies TLC and the manifests, in place of `tlc_jar`, `cluster` and `libraries`.
         varies_fields: Whether to try the logged fields with other values, if the manifest asks for that.
+        specs: The request for the run's own copies of its specs, or for the current ones. Without it and without
+            `manifest`, a run that has recorded other specs than the current ones gets no verdict.
     """
 
     manifest: Path | None = None
@@ -81,6 +86,7 @@ class Options:
     is_brief: bool = False
     session: Session | None = None
     varies_fields: bool = True
+    specs: WhichSpecs | None = None
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
@@ -94,7 +100,7 @@ def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lamb
         notify: A function that is called with the name of each stage as the stage begins.
     """
     verdict = _verify_part(run_dir, options, notify)
-    for part in () if options.resume or options.checkpoint else earlier_parts(run_dir):
+    for part in () if options.resume or options.checkpoint or verdict.is_incompatible else earlier_parts(run_dir):
         earlier = _verify_part(part, options, notify)
         note = f"the part {part.relative_to(run_dir)} is included in this verdict; by itself it is {earlier.status}"
         verdict = verdict.extended(*earlier.checks, notes=[Detail(note)])
@@ -106,11 +112,18 @@ def _verify_part(run_dir: Path, options: Options, notify: Callable[[str], None])
     try:
         for directory in (run_dir, *options.more_dirs):
             require_regular_files(directory)
-        with _replayer(options) as (tool, jvms):
-            verification.run(tool, jvms)
+        if options.more_dirs and not all(map(_has_only_traces, (run_dir, *options.more_dirs))):
+            raise CannotCheck("several directories must be the trace folders of one cluster; check runs one at a time")
+        with (
+            chosen_specs(run_dir, options.manifest, options.specs, options.more_dirs, options.libraries) as specs,
+            _replayer(options) as (tool, jvms),
+        ):
+            verification.run(specs, tool, jvms)
+    except Incompatible as error:
+        verification.checks = [Check(COMPATIBILITY, reasons=[str(error)])]
     except CannotCheck as error:
         verification.checks.append(Check(TRACE, reasons=[str(error)]))
-    except Exception as error:  # without a verdict, an earlier one would stay in the run's directory
+    except Exception as error:  # the command must still print a verdict, and write its JUnit report
         verification.checks.append(Check(TRACE, reasons=[unexpected(error)]))
     return verification.verdict()
 
@@ -141,20 +154,21 @@ class _Verification:
         self._notify = notify
         self._began_s = time.monotonic()
         self._run_file = RunFile()
+        self._installed: Path | None = None
         self._notes: list[str] = []
         self._details = ReplayDetails()
         self._scope = Scope()
         self._required: list[str] = []
         self._stages: dict[str, float] = {}
 
-    def run(self, tool: tlc.Replayer, jvms: int) -> None:
+    def run(self, specs: ChosenSpecs, tool: tlc.Replayer, jvms: int) -> None:
         """Run all checks. Raises CannotCheck."""
         if isinstance(tool, tlc.Tool):  # a cluster's workers report theirs with each outcome
             self._scope = Scope([tool.release])
         options = self._options
-        if options.more_dirs and not all(map(_has_only_traces, (self._run_dir, *options.more_dirs))):
-            raise CannotCheck("several directories must be the trace folders of one cluster; check runs one at a time")
-        manifest = self._manifest(manifest_of(self._run_dir, options.manifest, options.more_dirs))
+        self._installed = specs.installed
+        self._notes += specs.notes
+        manifest = self._manifest(specs.manifest)
         if options.more_dirs and (manifest.log or options.resume or options.checkpoint):
             raise CannotCheck("logs, and the pieces of a run, must be in one directory; give only that")
         self._details.spec = manifest.name
@@ -256,6 +270,9 @@ class _Verification:
             self._check_stops(manifest, traces)
         elif manifest.log is None and _has_only_traces(self._run_dir):
             self._notes.append("there are only traces, so no client history was checked")
+        elif manifest.history in OF_AMBERIO and (reason := other_release(self._run_dir)):
+            self.checks.append(Check(HISTORY, reasons=[f"the model {model} is for this release, but {reason}"]))
+            return
         else:
             self.checks += check_traced_history(run, model)
             self._notes.append(REAL_TIME)
@@ -287,7 +304,7 @@ class _Verification:
 
     def _for_node_traces(self, named: Manifest) -> Manifest:
         """Return `named`, or the manifest that extends it if the traces need that, as after a change of members."""
-        file = recognised_manifest(self._run_dir, ())
+        file = recognised_manifest(self._run_dir, (), self._installed)
         return self._manifest(file) if file and manifests.extends(file, named.path) else named
 
     def _replay_also(self, manifest: Manifest, tool: tlc.Replayer, jvms: int) -> None:

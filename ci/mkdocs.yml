@@ -108,6 +108,7 @@ nav:
       - The harness:
           - Manifests: reference/manifests.md
           - The verdict: reference/verdict.md
+          - Runs: reference/runs.md
       - The server:
           - Configuration: reference/configuration.md
           - S3 operations: reference/s3.md

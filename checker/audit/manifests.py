@@ -10,6 +10,7 @@ from typing import Final
 from checker.audit.guards import Guards
 from checker.errors import CannotCheck
 from checker.progress import Notify
+from checker.provenance.choice import current_manifest
 from checker.replay.actions_taken import actions_taken
 from checker.replay.driver import IN_NEXT, Driver, driver_of
 from checker.replay.replay import Replay
@@ -67,7 +68,7 @@ def _manifest(run: Path, options: Options) -> Manifest:
         for other in manifest.also:
             yield from family(other)
 
-    file = manifest_of(run, options.manifest)
+    file = current_manifest(run, options.manifest)
     with suppress(CannotCheck):  # a run need not have a manifest of its own
         for each in family(manifests.read(manifest_of(run), options.libraries, options.tlc_jar)):
             if each.path.resolve() == file.resolve():

@@ -23,8 +23,9 @@ from checker.cli.options import (
     refuse_options,
 )
 from checker.progress import Progress
+from checker.provenance.choice import WhichSpecs
 from checker.replay.variation.gaps import read_waivers
-from checker.report import echo_verdict, write_reports
+from checker.report import echo_verdict, folder_for, write_reports
 from checker.terminal import echo_json
 from checker.trace_module.check import ModuleOptions
 from checker.verify import Options
@@ -69,7 +70,9 @@ def audit_command(
     Example: checker audit runs/first runs/second --waivers waivers.toml
              checker audit a.ndjson b.ndjson --trace-module Trace.tla
     """
-    options = Options(manifest, tlc_jar, timeout_s=timeout_s, libraries=tuple(libraries or ()))
+    options = Options(
+        manifest, tlc_jar, timeout_s=timeout_s, libraries=tuple(libraries or ()), specs=WhichSpecs.CURRENT
+    )
     waived = read_waivers(waivers or ())
     with Progress("audit") as progress:
         if trace_module:
@@ -89,7 +92,7 @@ def audit_command(
             )
             verdict = audit_runs(paths, waived, options, progress.notify)
     if out is not None:
-        write_reports(verdict, paths[0], out)
+        write_reports(verdict, paths[0], folder_for(verdict, out))
     if as_json:
         echo_json(verdict)
     else:

@@ -11,8 +11,8 @@ from rich.console import Console
 from checker.cli.options import AsJson, ManifestFile, Strict, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
 from checker.progress import Progress
+from checker.provenance.choice import current_manifest
 from checker.replay.explore import End, Ends, Explored, ends_of, explore
-from checker.run_file import manifest_of
 from checker.terminal import Terminal, echo_json
 from checker.tla import tlc
 from checker.trace import manifest as manifests
@@ -43,7 +43,7 @@ def explore_command(
     """
     console = Terminal(stderr=as_json, markup=False)
     tool = tlc.locate(tlc_jar)
-    spec = manifests.read(manifest_of(run, manifest), tlc_jar=tlc_jar)
+    spec = manifests.read(current_manifest(run, manifest), tlc_jar=tlc_jar)
     with Progress("explore", "replaying the traces") as progress:
         found = ends_of(tool, spec, run, timeout_s=timeout_s)
         chosen = _chosen(found, ends, seed)

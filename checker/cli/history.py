@@ -20,9 +20,10 @@ from checker.history.deadline import each_within, within
 from checker.history.formats import read_any
 from checker.operations import History
 from checker.progress import Progress
-from checker.report import REPORT_FILE, echo_verdict, rechecked_folder, write_reports
+from checker.provenance.choice import current_manifest
+from checker.report import REPORT_FILE, echo_verdict, folder_for, rechecked_folder, write_reports
 from checker.report.summary import result
-from checker.run_file import RunFile, manifest_of
+from checker.run_file import RunFile, require_known_formats
 from checker.terminal import echo, echo_json
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import read_traces
@@ -139,6 +140,7 @@ def _checked(
     began_s, name, history = time.monotonic(), run.resolve().name, None
     try:
         require_regular_files(run)
+        require_known_formats(run)
         folder = out or (rechecked_folder(run) if run.is_dir() else None)
         model = find_model(model_name or _recorded_model(run))
         with Progress("history", f"reading {run}") as progress:
@@ -149,6 +151,7 @@ def _checked(
             checks = _check_history(run, history, model, left_s, stops_at_anomaly=is_brief and not folder)
         verdict = Verdict(run=name, checks=checks, notes=notes, stages={"total": round(time.monotonic() - began_s, 3)})
         if folder:
+            folder = folder_for(verdict, out) if out else folder
             write_reports(verdict, run, folder, history)
     except (CannotCheck, OSError) as error:
         return Verdict(run=name, checks=[Check(HISTORY, reasons=[str(error)])]), history, None
@@ -162,7 +165,7 @@ def _check_history(
         return [check_history(model, history, deadline_s, stops_at_anomaly=stops_at_anomaly)]
     from checker.verify import check_traced_history  # lazy import: it brings all of the replay
 
-    manifest = manifests.read(manifest_of(run))
+    manifest = manifests.read(current_manifest(run))
     traced = TracedRun(run, manifest, read_traces(run, manifest))
     return list(within(deadline_s, [lambda: check_traced_history(traced, model.name)]))
 
@@ -185,7 +188,7 @@ def _recorded_model(run: Path) -> str:
     """
     name = recorded_verdict(run).model
     if not name and RunFile.read(run).manifest:
-        name = manifests.read(manifest_of(run)).history or ""
+        name = manifests.read(current_manifest(run)).history or ""
     if not name or name.endswith(".py"):
         raise CannotCheck(f"choose a --model for {run}: a Python file, or one of {', '.join(model_names())}")
     return name

@@ -13,7 +13,7 @@ EXIT_CODES: Final = {
     "verify": ExitCodes(
         "accepted",
         "refused: the summary and report.html say what, and why",
-        "could not check: bad input, an inadequate run, no Java, or no time",
+        "could not check: bad input, an inadequate run, a run of other specs or another release, no Java, or no time",
     ),
     "history": ExitCodes(
         "accepted",

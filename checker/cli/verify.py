@@ -1,5 +1,7 @@
 """`checker verify`: checks one run, prints the verdict, and writes the reports."""
 
+import dataclasses
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -22,16 +24,17 @@ from checker.cli.options import (
     Verbose,
     refuse_options,
 )
-from checker.errors import CannotCheck
+from checker.errors import CannotCheck, Incompatible
 from checker.history import HISTORY_FILE, read_history
 from checker.known import read_known, tolerating
 from checker.progress import Progress
-from checker.report import REPORT_FILE, as_junit, echo_verdict, rechecked_folder, write_reports
+from checker.provenance.choice import WhichSpecs, record_specs
+from checker.report import REPORT_FILE, as_junit, echo_verdict, folder_for, rechecked_folder, write_reports
 from checker.terminal import echo, echo_json
 from checker.trace.load import is_trace_folder
 from checker.trace_module.check import ModuleOptions, verify_logs
-from checker.untrusted import require_no_link
-from checker.verdict import recorded_verdict
+from checker.untrusted import require_no_link, require_regular_files
+from checker.verdict import VERDICT_FILE, Verdict, recorded_verdict
 from checker.verify import Options, verify
 
 
@@ -40,6 +43,17 @@ def verify_command(
         list[Path], typer.Argument(metavar="PATH", help="A run directory, the trace folders of all nodes, or logs.")
     ],
     manifest: ManifestFile = None,
+    specs: Annotated[
+        WhichSpecs | None,
+        typer.Option(
+            metavar="WHICH",
+            help="Use the `current` specs, or the copies that the run has `recorded`. The copies can run code.",
+            show_default="the current ones, if they equal the recorded ones",
+        ),
+    ] = None,
+    records: Annotated[
+        bool, typer.Option("--record", help="First record this release and the specs in a run that has not done so.")
+    ] = False,
     trace_module: TraceModuleFile = None,
     config: ModuleConfig = None,
     set_aside: SetAside = None,
@@ -110,8 +124,11 @@ def verify_command(
     TLC checks that the spec allows every event that the nodes recorded, and a consistency model checks the responses
     that clients received.
 
-    The run's verdict.json is not replaced by a better verdict, nor by an equal one with fewer checks. Such reports go
-    to RUN/rechecked.
+    The run's verdict.json is not replaced by a better verdict, by an equal one with fewer checks, or if no verdict is
+    reached. Such reports go to RUN/rechecked.
+
+    A run that was recorded against other specs, or by a release with other traces, gets no verdict and is left
+    unchanged. The output says how to check it.
 
     Trace folders have no history of clients, so only their traces are checked. Nothing is written into them; give --out
     for a report.
@@ -131,34 +148,44 @@ def verify_command(
     options = Options(
         manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, search_path, since_ms, resume, checkpoint, more_dirs
     )
+    options = dataclasses.replace(options, specs=specs)
     if trace_module:
+        refuse_options({"specs": specs, "record": records or None}, "does not apply to --trace-module")
         of_runs = {"manifest": manifest, "seed-order": seed_order, "cluster": cluster, "since-ms": since_ms}
         refuse_options({**of_runs, "checkpoint": checkpoint, "resume": resume}, "does not apply to --trace-module")
     else:
         refuse_options({"set-aside": set_aside or None, "first-path": first_path or None}, "needs --trace-module")
         refuse_options({"config": config, "position": position}, "needs --trace-module")
     entries = read_known(known)
+    if records:
+        refuse_options({"library": libraries or None}, "cannot be recorded; list the libraries in the manifest")
+        require_regular_files(run)
+        with suppress(Incompatible):  # the verdict reports it
+            record_specs(run, manifest)
     with Progress("verify") as progress:
         if trace_module:
             wanted = ModuleOptions(trace_module, config, position, None, set_aside or (), first_path)
             verdict = verify_logs(directories, wanted, options, progress.notify)
         else:
             verdict = verify(run, options, progress.notify)
-    faults = read_history(run).faults if entries and (run / HISTORY_FILE).is_file() else ()
+    faults = read_history(run).faults if entries and verdict.anomalies and (run / HISTORY_FILE).is_file() else ()
     verdict = tolerating(verdict.requiring(required_actions or ()), entries, faults)
-    earlier = recorded_verdict(run)
-    is_partial = since_ms is not None and bool(earlier.checks) and verdict.status == "accepted"
-    if is_partial or not verdict.may_replace(earlier):
-        verdict = replace(verdict, recorded_status=earlier.status)
+    verdict = _beside_saved(verdict, run, is_partial=since_ms is not None)
     exit_code, evidence = verdict.exit_code, None
     try:
-        if verdict.recorded_status and (out is None or out.resolve() == run.resolve()):
+        is_into_run = out is None or out.resolve() == run.resolve()
+        is_written = out is not None or (run.is_dir() and not (more_dirs or trace_module or is_trace_folder(run)))
+        if is_into_run and verdict.is_incompatible:
+            is_written = False
+        elif is_into_run and is_written and verdict.recorded_status:
             out = rechecked_folder(run)
+        elif out is not None:
+            out = folder_for(verdict, out)
         if junit is not None:
             require_no_link(junit)
             junit.parent.mkdir(parents=True, exist_ok=True)
             junit.write_bytes(as_junit(verdict))
-        if out is not None or (run.is_dir() and not (more_dirs or trace_module or is_trace_folder(run))):
+        if is_written:
             evidence = write_reports(verdict, run, out, more_dirs=more_dirs)
     except (CannotCheck, OSError) as error:
         echo(f"could not write the reports: {error}", err=True)
@@ -170,3 +197,16 @@ def verify_command(
     else:
         echo_verdict(verdict, is_verbose=is_verbose)
     raise typer.Exit(verdict.scope.exit_code(exit_code, is_strict))
+
+
+def _beside_saved(verdict: Verdict, run: Path, *, is_partial: bool) -> Verdict:
+    """Return the verdict, with `recorded_status` set if the run has a verdict.json that it may not replace.
+
+    A file that cannot be read is kept too, because another release may have written it.
+    """
+    earlier = recorded_verdict(run)
+    if not (run / VERDICT_FILE).is_file():
+        return verdict
+    if earlier.checks and verdict.may_replace(earlier) and not (is_partial and verdict.status == "accepted"):
+        return verdict
+    return replace(verdict, recorded_status=earlier.status)

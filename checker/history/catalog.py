@@ -66,6 +66,8 @@ BUILT_IN: Final = {model.name: model for model in _MODELS} | {
     "rw-register": RwRegisters(Isolation.SERIALIZABLE),
     "volume": BlockDevice(VOLUME_GUARANTEES),
 }
+OF_AMBERIO: Final = frozenset((Generations.name, SharedCache.name))
+"""The names of the models that read the traces of Amberio's nodes, and so fit only this release's trace schema."""
 
 
 def model_names() -> list[str]:

@@ -17,7 +17,16 @@ from checker.report.summary import as_junit, as_text, echo_verdict
 from checker.untrusted import replace_file, require_regular_files
 from checker.verdict import VERDICT_FILE, Verdict
 
-__all__ = ["JUNIT_FILE", "REPORT_FILE", "as_junit", "as_text", "echo_verdict", "rechecked_folder", "write_reports"]
+__all__ = [
+    "JUNIT_FILE",
+    "REPORT_FILE",
+    "as_junit",
+    "as_text",
+    "echo_verdict",
+    "folder_for",
+    "rechecked_folder",
+    "write_reports",
+]
 
 REPORT_FILE: Final = "report.html"
 JUNIT_FILE: Final = "junit.xml"
@@ -29,6 +38,11 @@ def rechecked_folder(run: Path) -> Path:
     if folder.is_symlink():
         raise CannotCheck(f"{folder}: is a link, so reports would be written elsewhere; name a folder with --out")
     return folder
+
+
+def folder_for(verdict: Verdict, folder: Path) -> Path:
+    """Return `folder`, or its `rechecked_folder` if the verdict is unchecked and would overwrite a saved one."""
+    return rechecked_folder(folder) if verdict.status == "unchecked" and (folder / VERDICT_FILE).exists() else folder
 
 
 def write_reports(

@@ -20,6 +20,7 @@ from checker.run_file import RunFile
 from checker.scope import counted
 from checker.terminal import Terminal, printable
 from checker.verdict import (
+    COMPATIBILITY,
     HISTORY,
     RUN,
     TRACE,
@@ -297,7 +298,7 @@ def _history_rows(history: History) -> dict[str, str]:
 
 def _promises(verdict: Verdict) -> list[Check]:
     """Return the checks other than the usual three, such as those of a conformance test."""
-    return [check for check in verdict.checks if check.name not in _SUBJECTS]
+    return [check for check in verdict.checks if check.name not in (*_SUBJECTS, COMPATIBILITY)]
 
 
 def _promise_lines(verdict: Verdict) -> Iterator[str]:

@@ -66,11 +66,14 @@ def test_a_malformed_run_file_gives_no_verdict(
     assert "could not check" in "".join(capsys.readouterr())
 
 
-def test_an_error_of_the_checker_replaces_an_earlier_verdict(run: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_error_of_the_checker_is_reported_beside_an_earlier_verdict(
+    run: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (run / "verdict.json").write_text('{"status": "accepted"}')
     monkeypatch.setattr("checker.verify.read_traces", lambda *_: 1 / 0)
     assert checker(f"{VERIFY} --junit junit.xml").exit_code == 2
-    assert json.loads((run / "verdict.json").read_text())["status"] == "unchecked"
+    statuses = [json.loads((each / "verdict.json").read_text())["status"] for each in (run, run / "rechecked")]
+    assert statuses == ["accepted", "unchecked"]
     assert "ZeroDivisionError" in Path("junit.xml").read_text()
 
 

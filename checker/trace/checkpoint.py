@@ -8,14 +8,17 @@ that was dropped is not checked (`piece.py`).
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, Final, Literal, Self
+from typing import Any, Final, Self
 
 import msgspec
 
 from checker.errors import CannotCheck
 from checker.tla.tla_value import Shape
 from checker.trace.states import State, with_nodes
+from checker.untrusted import require_format
 
+CHECKPOINT_FORMAT: Final = 1
+"""The format number of a checkpoint's file, which `ReplayCheckpoint` defines."""
 BYTES_MAX: Final = 32 * 2**20
 """The maximum total size of the states and events of all keys in a checkpoint."""
 
@@ -58,7 +61,7 @@ class ReplayCheckpoint(msgspec.Struct, kw_only=True):
         keys: The state and latest events of each key, least recently used first.
     """
 
-    version: Literal[1] = 1
+    version: int = CHECKPOINT_FORMAT
     nodes: tuple[str, ...]
     is_whole: bool
     agreed: dict[str, Any] = {}
@@ -68,7 +71,8 @@ class ReplayCheckpoint(msgspec.Struct, kw_only=True):
 
     @classmethod
     def read(cls, file: Path) -> Self:
-        """Read a checkpoint from a JSON file. Raises CannotCheck if the file is unreadable or malformed."""
+        """Read a checkpoint from a JSON file. Raises CannotCheck if the file is unreadable, malformed or newer."""
+        require_format(file, "version", CHECKPOINT_FORMAT)
         try:
             return msgspec.json.decode(file.read_bytes(), type=cls)
         except (OSError, msgspec.DecodeError) as error:

@@ -19,7 +19,7 @@ from typing import Any, Final, Protocol, TypeVar, cast
 
 import msgspec
 
-from checker.errors import CannotCheck
+from checker.errors import CannotCheck, Incompatible
 from checker.trace.manifest import Manifest
 from checker.trace.mapping import FLAG, Field, extract
 from checker.trace.states import State
@@ -337,6 +337,15 @@ class _RunNodes(msgspec.Struct):
     nodes: list[str] = []
 
 
+def require_version(manifest: Manifest, fields: Mapping[str, object], place: str) -> None:
+    """Raise Incompatible unless the fields of a start event have the version of the format that a manifest is for."""
+    if (start := manifest.start) and (version := fields.get(start.version_field)) != start.version:
+        raise Incompatible(
+            f"{place}: {start.version_field} is {version!r}, but {manifest.path} is for {start.version}; use the "
+            "checker and the manifest that belong to these traces"
+        )
+
+
 def first_line(path: Path) -> dict[str, object]:
     """Return the fields of the first event in a file, or no fields if that line is malformed."""
     with path.open("rb") as file:
@@ -510,12 +519,7 @@ class _Reader:
         first = msgspec.json.decode(line)
         if first["event"] != start.event:
             raise CannotCheck(f"{file.path}:1: the first line must be {start.event!r}, but it is {first['event']!r}")
-        version = first.get(start.version_field)
-        if version != start.version:
-            raise CannotCheck(
-                f"{file.path}:1: {start.version_field} is {version!r}, but {self._manifest.path} is for "
-                f"{start.version}; use the checker and the manifest that belong to these traces"
-            )
+        require_version(self._manifest, first, f"{file.path}:1")
         for name in start.agreed:
             value, before = first.get(name), self._agreed.setdefault(name, (first.get(name), file.path))
             if value != before[0]:

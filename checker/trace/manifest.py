@@ -461,7 +461,18 @@ def recognise(specs: Path, first_event: Mapping[str, object], has_any: Callable[
 
 def extends(path: Path, base: Path) -> bool:
     """Return whether the manifest in `path` extends the one in `base`. Raises CannotCheck if it cannot be read."""
-    return (path.parent / str(_tree(path).get("extends", ""))).resolve() == base.resolve()
+    return (own := base_of(path)) is not None and own.resolve() == base.resolve()
+
+
+def base_of(path: Path) -> Path | None:
+    """Return the path of the manifest that the one in `path` extends, or None. Raises CannotCheck."""
+    return path.parent / base if isinstance(base := _tree(path).get("extends"), str) else None
+
+
+def default_version(specs: Path) -> int | None:
+    """Return the version of the trace format that the default manifest in `specs` describes, or None if none does."""
+    start = next((tree.get("start") for tree in map(_tree, in_folder(specs)) if tree.get("default")), None)
+    return msgspec.convert(start, StartEvent).version if start else None
 
 
 @lru_cache(maxsize=64)
@@ -499,8 +510,8 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         CannotCheck: The file is unreadable or invalid. The message has a line for each key that is wrong.
     """
     tree = _tree(path)
-    if isinstance(base := tree.get("extends"), str):
-        tree = _merged(_tree(path.parent / base), tree)
+    if base := base_of(path):
+        tree = _merged(_tree(base), tree)
     _raise_any(path, _type_errors(tree))
     file = msgspec.convert(tree, _File)
     if (file.spec is None) == (file.trace_module is None):

@@ -20,7 +20,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.trace.checkpoint import End, Followed, ReplayCheckpoint
-from checker.trace.load import COMMON_FIELDS, Event, TraceFile, Traces, spelled, trace_files
+from checker.trace.load import COMMON_FIELDS, Event, TraceFile, Traces, require_version, spelled, trace_files
 from checker.trace.manifest import Manifest
 from checker.trace.mapping import extract
 from checker.trace.slots import in_slots
@@ -78,6 +78,8 @@ class Piece(Traces):
     ) -> None:
         if manifest.checkpoint is None:
             raise CannotCheck(f"{manifest.path}: has no [checkpoint], so its runs can only be checked whole")
+        if before and before.agreed:
+            require_version(manifest, before.agreed, "the checkpoint")
         files = trace_files(run_dir / "traces")
         self.checkpoint = before or ReplayCheckpoint(nodes=(), is_whole=False)
         self.checkpoint.admit((*nodes, *(file.node for file in files)), shape_of_state(manifest))
@@ -177,6 +179,7 @@ class Piece(Traces):
             raise ValueError(f"seq is {seq}, but {file.node}.{end.incarnation}.{end.seq + 1} is next")
         end.seq, self._cut_ms[file.node] = seq, record.get("time_ms", 0)
         if (start := self._manifest.start) and record["event"] == start.event:
+            require_version(self._manifest, record, f"{file.path}:1")
             for name in (start.version_field, *start.agreed):
                 if (before := self.checkpoint.agreed.setdefault(name, record.get(name))) != record.get(name):
                     raise ValueError(f"{name} is {spelled(record.get(name))}, but was {spelled(before)}")

@@ -15,6 +15,8 @@ import msgspec
 import typer
 
 from checker.history.amberio.operations import ObjectOperation, OperationKind
+from checker.provenance.copies import write_run_file
+from impl.protocol.events import SCHEMA
 
 NODES = ("n1", "n2", "n3")
 WRITE_QUORUM = 2
@@ -101,7 +103,7 @@ class Cluster:
         self.operations = 0
         self.refused = 0
         for node in NODES:
-            self._emit(node, "Start", schema=1, cluster_id="bench", nodes=NODES)
+            self._emit(node, "Start", schema=SCHEMA, cluster_id="bench", nodes=NODES)
 
     def run(self, events: int) -> None:
         turns = 0
@@ -339,7 +341,6 @@ def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1
     cluster = Cluster(run_dir, paths or max(3, events // EVENTS_A_PATH), seed)
     cluster.run(events)
     run = {
-        "schema": 1,
         "id": run_dir.name,
         "scenario": "bench",
         "description": f"{cluster.events} synthetic events",
@@ -363,7 +364,7 @@ def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1
         "stages": {},
         "versions": {},
     }
-    (run_dir / "run.json").write_bytes(_encode(run))
+    write_run_file(run_dir, run)
     return cluster.events
 
 

@@ -20,8 +20,8 @@ from impl.protocol.origin_events import OriginEvent
 from impl.protocol.site_events import SiteEvent
 from impl.protocol.stripe_events import StripeEvent
 
-SCHEMA: Final = 1
-"""The version number of the trace format."""
+SCHEMA: Final = 2
+"""The format number of traces, and of the other files in a trace directory. Raise it whenever an event changes."""
 
 Operation = Literal["put", "mark", "delete", "amend", "read"]
 ConditionKind = Literal["none", "absent", "exists", "etag_is", "etag_is_not", "generation_is"]
@@ -65,7 +65,7 @@ class RequestLine(Line, frozen=True, kw_only=True):
 class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start", omit_defaults=True):
     """The first line of a trace file, which identifies the process, its cluster and the version of the format."""
 
-    schema: Literal[1]
+    schema: Literal[2]
     cluster_id: str
     nodes: NodeIds
     share: Annotated[float | None, Meta(description="of the paths that are traced, if not all")] = None

@@ -2,16 +2,23 @@
 
 Readers see one trace for each incarnation, `<node>.<incarnation>.ndjson`, in which a byte keeps its offset. The segment
 that begins at offset 0 has that name, and each later one adds `.<offset>`. `impl/tracing/tracer.py` writes them.
+
+A trace's schema number is in its first line, and also in its rotation record, which outlasts the first segment.
 """
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from impl.base.errors import ConfigError
+from impl.protocol.events import SCHEMA
+
 _SEGMENT: Final = re.compile(r"(.+\.([0-9]+)\.ndjson)(?:\.([0-9]+))?")
+_FIRST_LINE_BYTES_MAX: Final = 2**20
 
 
 class Segment(msgspec.Struct, frozen=True, order=True):
@@ -33,12 +40,13 @@ class Rotated(msgspec.Struct, frozen=True):
     """A record of the state of a trace at its last rotation, so that older segments need not be read.
 
     `seq` is the number of the last line before the newest segment, and `time_ms` is the time of the rotation. `commits`
-    has the number of each disk's last durable event, by disk number.
+    has the number of each disk's last durable event, by disk number. `schema` is that of the trace.
     """
 
     seq: int = 0
     time_ms: int = 0
     commits: dict[int, int] = {}
+    schema: int = 1
 
     @classmethod
     def read(cls, trace: Path) -> "Rotated":
@@ -56,6 +64,12 @@ class Rotated(msgspec.Struct, frozen=True):
         new = _record_of(trace).with_suffix(".new")
         new.write_bytes(msgspec.json.encode(self))
         new.replace(_record_of(trace))
+
+
+class Numbered(msgspec.Struct, frozen=True):
+    """The schema number of a record in a trace directory, whatever its other fields are. Only schema 1 may omit it."""
+
+    schema: int = 1
 
 
 def trace_file(directory: Path, node_id: str, incarnation: int) -> Path:
@@ -76,6 +90,49 @@ def segments_of(directory: Path, node_id: str) -> list[Segment]:
             begin = int(named[3] or 0)
             found.append(Segment(int(named[2]), begin, begin + file.stat().st_size, named[1]))
     return sorted(found)
+
+
+def schema_of(trace: Path) -> int:
+    """Return the schema number of a trace, or this release's number if a kill or a power cut has destroyed it."""
+    for file in (trace, _record_of(trace)):
+        with suppress(OSError, ValueError, msgspec.DecodeError), file.open("rb") as opened:
+            return msgspec.json.decode(opened.readline(_FIRST_LINE_BYTES_MAX), type=Numbered).schema
+    return SCHEMA
+
+
+def require_known_schema(directory: Path, node_id: str) -> None:
+    """Raise ConfigError if a later release wrote one of a node's traces. This release must not change it."""
+    for name in dict.fromkeys(segment.name for segment in segments_of(directory, node_id)):
+        if (schema := schema_of(directory / name)) > SCHEMA:
+            raise ConfigError(
+                f"{directory / name} is from a later release of Amberio: it has the trace schema {schema}, and this "
+                f"release has {SCHEMA}; start that release, or move the node's traces out of trace.directory"
+            )
+
+
+def move_earlier(directory: Path, node_id: str) -> list[Segment]:
+    """Move a node's traces of earlier schemas into folders named `<node>.schema-<number>`, and return their segments.
+
+    Verification and rotation do not look there. If the call is interrupted, the next one moves the rest. Raises OSError
+    if a file cannot be moved.
+    """
+    segments, moved = segments_of(directory, node_id), list[Segment]()
+    recorded = {record.with_suffix(".ndjson").name for record in directory.glob(f"{node_id}.*.rotated")}
+    for name in sorted(recorded.union(segment.name for segment in segments)):
+        if (schema := schema_of(directory / name)) < SCHEMA:
+            (folder := directory / f"{node_id}.schema-{schema}").mkdir(exist_ok=True)
+            own = [segment for segment in segments if segment.name == name]
+            # the files that have the schema number go last
+            for file in (*(segment.file(directory) for segment in reversed(own)), _record_of(directory / name)):
+                with suppress(FileNotFoundError):
+                    file.rename(folder / file.name)
+            moved += own
+    return moved
+
+
+def has_moved_earlier(directory: Path) -> bool:
+    """Return whether `move_earlier` has left the traces of an earlier release in a trace directory."""
+    return any(directory.glob("*.schema-*"))
 
 
 def delete_before(directory: Path, node_id: str, incarnation: int, offset: int) -> None:

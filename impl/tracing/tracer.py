@@ -34,7 +34,7 @@ from impl.base.model import Register
 from impl.base.requester import CLIENT_REQUEST
 from impl.protocol import events
 from impl.protocol.acceptor import known
-from impl.tracing.segments import Rotated, segment_file, segments_of, trace_file, trim
+from impl.tracing.segments import Rotated, schema_of, segment_file, segments_of, trace_file, trim
 
 ON_EVENT: Final[ContextVar[Callable[[events.TraceEvent, str], None] | None]] = ContextVar("on_event", default=None)
 """A callback that gets each volatile event of the current request and its id, to link a span to the trace."""
@@ -274,7 +274,7 @@ class FileTrace:
         self._report_flushed()
         self._segment_begin = writer.end  # also after an error, which is then retried a segment later
         try:
-            Rotated(writer.seq, self._now_ms(), self._commits).write(self._file)
+            Rotated(writer.seq, self._now_ms(), self._commits, events.SCHEMA).write(self._file)
             writer.continue_in(segment_file(self._file, writer.end))
             was_full = self._is_full
             self._is_full = bool(trim(directory, self._node_id, self._bytes_max - self._bytes_max // SEGMENTS))
@@ -379,7 +379,8 @@ def complete(
 ) -> int:
     """Append to the trace of a killed incarnation the durable events that it lacks, and return their number.
 
-    A torn last line is cut off first. An incarnation that never wrote a whole line is left without a file.
+    A torn last line is cut off first. An incarnation that never wrote a whole line is left without a file. If an
+    earlier release wrote the trace, its events are appended as that release stored them.
 
     If the node has several disks, call this function for each in turn. Each disk's events are in order, and a missing
     event of one disk cannot have been caused by a missing event of another. The reason is that no step is visible
@@ -401,14 +402,18 @@ def complete(
     left = list(durable)
     if not left:
         return 0
-    rotated = Rotated.read(trace_file(directory, node_id, incarnation))
+    trace = trace_file(directory, node_id, incarnation)
+    rotated, is_current = Rotated.read(trace), schema_of(trace) == events.SCHEMA
     earlier = (rotated.seq, rotated.time_ms, rotated.commits.get(disk, 0))
     seq, time_ms, commit = map(max, _last_line(file, disk), earlier)
     missing = [(number, encoded) for number, encoded in left if number > commit]
     has_stop = bool(missing) and _cut_stop(file)
     lines = _Lines(file, node_id, incarnation, seq - has_stop, RealDisk(), TAIL_BYTES)
     for number, encoded in missing:
-        _add_unsent(lines, encoded, time_ms, number, disk)
+        if is_current:
+            _add_unsent(lines, encoded, time_ms, number, disk)
+        else:
+            lines.add(encoded, time_ms, number, disk)
     if has_stop:
         lines.add(_encode(events.Stop()), time_ms)
     lines.flush()

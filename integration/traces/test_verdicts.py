@@ -198,8 +198,8 @@ def line_joined_with_the_next(run: Path) -> str:
 
 
 def other_schema_version(run: Path) -> str:
-    file = change_line(run, 1, lambda line: line.replace('"schema":1', '"schema":2'))
-    return f"{file}:1: schema is 2, but {MANIFEST.path.relative_to(ROOT)} is for 1; use the checker and the manifest"
+    file = change_line(run, 1, lambda line: line.replace('"schema":2', '"schema":3'))
+    return f"is from a later release of Amberio: {file} has the trace schema 3, and this release has 2"
 
 
 def hole(run: Path) -> str:

@@ -6,16 +6,17 @@ from typing import Annotated
 
 import typer
 
+from checker.errors import Incompatible
 from checker.progress import Progress
 from checker.terminal import echo
-from checker.verdict import ACCEPTED, REFUSED
+from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.cli.options import (
     Options,
     SystemName,
     Trusted,
     parse_options,
 )
-from tracegen.search.replay import check_again, require_trusted, run_again, runs_below, system_of
+from tracegen.search.replay import ReplayResult, check_again, require_trusted, run_again, runs_below, system_of
 
 
 def replay_command(
@@ -41,16 +42,21 @@ def replay_command(
     Example: tracegen replay runs/kill-one-17
              tracegen replay runs/sim --check-only
     """
-    found, changed = runs_below(runs), 0
+    found, changed, unchecked = runs_below(runs), 0, 0
     for number, run_paths in enumerate(found, start=1):
         with Progress(f"{run_paths.root}, {number} of {len(found)}") as progress:
             loaded = system_of(run_paths, system, parse_options(options)) if system or options else None
             if check_only:
-                one = asyncio.run(check_again(run_paths, loaded))
+                try:
+                    one = asyncio.run(check_again(run_paths, loaded))
+                except Incompatible as error:
+                    one = ReplayResult(str(run_paths.root), "", "unchecked", why=str(error))
             else:
                 require_trusted(run_paths, trusted or ())
                 one, _ = asyncio.run(run_again(run_paths, progress.notify, loaded))
-        changed += one.now != (one.was or "accepted")
+        if one.now != (one.was or "accepted"):
+            unchecked += one.now == "unchecked"
+            changed += one.now != "unchecked"
         echo(f"{one.run}: {f'was {one.was}, is ' if one.was else ''}{one.now}{f' ({one.why})' if one.why else ''}")
-    echo(f"{len(found)} runs, {changed} with another verdict")
-    raise typer.Exit(REFUSED if changed else ACCEPTED)
+    echo(f"{len(found)} runs, {changed} with another verdict" + (f", {unchecked} unchecked" if unchecked else ""))
+    raise typer.Exit(REFUSED if changed else UNCHECKED if unchecked else ACCEPTED)

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from checker.progress import Progress
+from checker.provenance.choice import require_this_release
 from checker.report.summary import summary_line
 from checker.terminal import echo
 from tracegen.cli.options import Options, SystemName, Trusted, parse_options
@@ -73,6 +74,8 @@ def shrink_command(
     file = out or run_paths.shrunk
     if file.is_dir() or not file.parent.is_dir():
         raise HarnessError(f"--out is {file}; name a file in a directory that exists")
+    if (system or DEFAULT) == DEFAULT:
+        require_this_release(run)
     report = read_report(run_paths)
     if report.backend != "sim" and (system or options or report.system not in ("", DEFAULT)):
         new_system = partial(system_of, run_paths, system, parse_options(options, trusted))

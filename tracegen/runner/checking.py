@@ -17,9 +17,12 @@ from checker import verify as in_process
 from checker.errors import CannotCheck
 from checker.history import check_history, find_model, read_history
 from checker.known import KnownFinding, tolerating
-from checker.report import write_reports
+from checker.provenance.choice import WhichSpecs
+from checker.provenance.copies import COPIES_FILE
+from checker.report import rechecked_folder, write_reports
+from checker.run_file import RUN_FORMAT, RunFile
 from checker.session import Session
-from checker.verdict import TRACE, Check, Setup, Verdict, read_verdict, run_check
+from checker.verdict import TRACE, Check, Setup, Verdict, run_check
 from tracegen.core.calling import call
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths
@@ -43,9 +46,10 @@ async def check(
     """Run the checkers on a recorded run, write the reports into its directory, and return the combined verdict.
 
     The verdict includes the problems in run.json. `options` are the system's options; their secrets are masked in
-    quoted log lines. The findings in `known` do not refuse the run.
+    quoted log lines. The findings in `known` do not refuse the run. If the run has a verdict already, and no new
+    one is reached, the reports go to its folder `rechecked`.
     """
-    start_s, report = time.monotonic(), read_report(run_paths)
+    start_s, report, has_verdict = time.monotonic(), read_report(run_paths), run_paths.verdict.exists()
     verdict, *others = [await checker(run_paths) for checker in checkers]
     for other in others:
         verdict = verdict.extended(*other.checks, notes=other.notes, about=other.about)
@@ -60,8 +64,19 @@ async def check(
     setup = Setup(report.command, report.options, report.seed, report.versions)
     verdict = replace(verdict, run=str(run_paths.root), checks=checks, setup=setup, stages=stages)
     verdict = tolerating(verdict, known, read_faults(run_paths)) if known else verdict
-    write_reports(verdict, run_paths.root)
+    save(verdict, run_paths, has_verdict=has_verdict)
     return verdict
+
+
+def save(verdict: Verdict, run_paths: RunPaths, *, has_verdict: bool) -> None:
+    """Write the reports into a run's directory, unless a check without a result would replace the run's verdict.
+
+    `has_verdict` says whether the run had a verdict before this check began.
+    """
+    if not has_verdict or verdict.status != "unchecked":
+        write_reports(replace(verdict, recorded_status=None), run_paths.root)
+    elif not verdict.is_incompatible:
+        write_reports(verdict, run_paths.root, rechecked_folder(run_paths.root))
 
 
 def plugin_checkers(
@@ -105,8 +120,11 @@ async def _check_events(system: System, session: Session | None, run_paths: RunP
         view.traces.symlink_to(Path("..") / run_paths.traces.name)
         for file in run_paths.traces.iterdir():  # a manifest with `[log]` looks for its files here
             (view.root / file.name).symlink_to(file.relative_to(run_paths.root))
+        if (recorded := RunFile.read(run_paths.root)).specs:
+            (view.root / COPIES_FILE).symlink_to(Path("..") / COPIES_FILE)
         with view.run.open("xb") as described:
             fields = {"id": run_paths.root.name, "manifest": manifest, "traces_only": True}
+            fields |= {"schema": RUN_FORMAT, "release": recorded.release, "specs": recorded.specs}
             described.write(msgspec.json.encode(fields | {"history_checked_by": "the workload's model"}))
         if session is None:
             return await verify(view, "--manifest", manifest)
@@ -134,11 +152,11 @@ def _extract_events(system: System, node: Node) -> None:
 async def verify(run_paths: RunPaths, *options: str) -> Verdict:
     """Run `checker verify` on a run in a subprocess, with these additional arguments, and return its verdict.
 
+    The current specs are used, even if the run has recorded others.
+
     Raises:
-        HarnessError: The checker timed out, or left no verdict at all, not even "unchecked".
+        HarnessError: The checker timed out, or gave no verdict at all, not even "unchecked".
     """
-    file = run_paths.verdict
-    file.unlink(missing_ok=True)
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
@@ -147,6 +165,8 @@ async def verify(run_paths: RunPaths, *options: str) -> Verdict:
         str(run_paths.root),
         "--timeout",
         str(TLC_S),
+        "--json",
+        f"--specs={WhichSpecs.CURRENT}",
         *options,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
@@ -167,8 +187,8 @@ async def verify(run_paths: RunPaths, *options: str) -> Verdict:
                 process.kill()
                 await process.wait()
     try:
-        return read_verdict(file)
-    except CannotCheck as error:
+        return msgspec.json.decode(output, type=Verdict)
+    except msgspec.DecodeError as error:
         text = (output + errors).decode("utf-8", "replace")
         raise HarnessError(
             f"the checker left no verdict on {run_paths.root} ({error}); its output:\n{text.strip()}"

@@ -11,20 +11,21 @@ import msgspec
 from checker.history import Fault, History
 from checker.operations import describe_outcomes
 from checker.report.summary import summary_line
+from checker.run_file import require_known_formats
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths
 
 OPERATIONS_MIN: Final = 50
 OVERLAPPING_MIN: Final = 50
 """The minimum number of operations during a fault. Where thousands of small runs count together, one is enough."""
-SCHEMA: Final = 1
 PROBLEMS_SHOWN: Final = 5
 
 
 class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     """The contents of run.json, which describes how a run was made and what happened in it.
 
-    The checker's `ClusterRunFile` describes `final_readers` and `origin`.
+    The checker's `ClusterRunFile` describes `final_readers` and `origin`. `write_run_file` adds the run's format
+    number, its release and its specs.
 
     Attributes:
         inadequate: The reasons why the run tested too little to be accepted.
@@ -42,7 +43,6 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
             targets. A fault at a trace event keeps its trigger, and is moved to a slightly earlier time.
     """
 
-    schema: int = SCHEMA
     id: str
     scenario: str
     description: str
@@ -92,7 +92,11 @@ def command_line(arguments: Sequence[str], options: Mapping[str, str]) -> str:
 
 
 def read_report(run_paths: RunPaths) -> RunReport:
-    """Read a run's run.json. Raise `HarnessError` if the file is missing or malformed."""
+    """Read a run's run.json. Raise `HarnessError` if the file is missing or malformed.
+
+    Raise `Incompatible` if the run has a newer format.
+    """
+    require_known_formats(run_paths.root)
     try:
         return msgspec.json.decode(run_paths.run.read_bytes(), type=RunReport)
     except (OSError, msgspec.MsgspecError) as error:

@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
 from checker.identity import NOT_RECOVERED
 from checker.known import KnownFinding
 from checker.progress import Notify
+from checker.provenance.copies import write_run_file
 from checker.scope import counted
 from checker.session import Session
 from checker.verdict import Verdict
@@ -158,7 +158,8 @@ async def execute(
         await execution.all_stages()
     report = execution.report()
     run_paths.scenario.write_text(to_toml(scenario), encoding="utf-8")
-    run_paths.run.write_bytes(msgspec.json.format(msgspec.json.encode(report), indent=2) + b"\n")
+    own = system.folder / system.manifest if system.manifest and not report.manifest else None
+    write_run_file(run_paths.root, report, own)
     unfinished.rename(run_paths.history)
     if execution.aborted_by:
         raise RunAborted(execution.aborted_by)

@@ -2,20 +2,23 @@
 
 import re
 import shlex
+import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 
+from checker.errors import CannotCheck
 from checker.progress import Notify
-from checker.run_file import RunFile
-from checker.verdict import Verdict
+from checker.provenance.choice import require_this_release
+from checker.run_file import RunFile, require_known_formats
+from checker.verdict import Verdict, read_verdict
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
-from tracegen.runner.checking import TRACES_VIEW, check, verify
+from tracegen.runner.checking import TRACES_VIEW, check, save, verify
 from tracegen.runner.report import read_report
 from tracegen.runner.run import run, suite_of
 from tracegen.systems.loading import DEFAULT, load, scenario_for, system_named_in
@@ -49,6 +52,7 @@ def runs_below(paths: list[Path]) -> list[RunPaths]:
 
     Raises:
         HarnessError: A path contains no run.
+        Incompatible: A run has a newer format.
     """
     found = []
     for path in paths:
@@ -56,6 +60,8 @@ def runs_below(paths: list[Path]) -> list[RunPaths]:
         if not inside:
             raise HarnessError(f"{path} is not the directory of a run, nor are there any in it")
         found += [RunPaths(run) for run in inside if not (run.name == TRACES_VIEW and run.parent in inside)]
+    for run_paths in found:
+        require_known_formats(run_paths.root)
     return found
 
 
@@ -88,7 +94,9 @@ def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
 
     Raises:
         HarnessError: The run names another mutant, or its `run.json` cannot be read.
+        Incompatible: The run has a newer format.
     """
+    require_known_formats(run_paths.root)
     try:
         mutants = msgspec.json.decode(run_paths.run.read_bytes(), type=_RecordedMutants).mutants
     except (OSError, msgspec.MsgspecError) as error:
@@ -105,10 +113,17 @@ async def check_again(run_paths: RunPaths, system: System | None = None) -> Repl
     """Check a saved run with the current checker and specs, and return its earlier and its new status.
 
     `system` is the run's plug-in. It may be None for a run of Amberio, or for a run that names its manifest.
+
+    Raises:
+        Incompatible: Another release of Amberio wrote the run's traces.
     """
+    if system is None or system.name == DEFAULT:
+        require_this_release(run_paths.root)
     was = _verdict(run_paths)
     if system is None and (RunFile.read(run_paths.root).manifest or not run_paths.scenario.exists()):
-        verdict = await verify(run_paths)
+        with tempfile.TemporaryDirectory() as unused:  # the checker itself would keep a worse verdict
+            verdict = await verify(run_paths, f"--out={unused}")
+        save(verdict, run_paths, has_verdict=bool(was))
     else:
         if system is None:
             _require_named(run_paths, None, None)
@@ -162,10 +177,10 @@ def _require_named(run_paths: RunPaths, name: str | None, options: Mapping[str, 
 
 def _verdict(run_paths: RunPaths) -> str:
     """Return the status of a run's saved verdict as if no finding were known, or "" if the run was never checked."""
-    try:
-        verdict = msgspec.json.decode(run_paths.verdict.read_bytes(), type=Verdict)
-        return "refused" if verdict.known else verdict.status
-    except FileNotFoundError:
+    if not run_paths.verdict.exists():
         return ""
-    except msgspec.MsgspecError as error:
-        raise HarnessError(f"{run_paths.verdict} cannot be read: {error}") from error
+    try:
+        verdict = read_verdict(run_paths.verdict)
+    except CannotCheck as error:
+        raise HarnessError(f"{run_paths.verdict} cannot be read: {error.__cause__ or error}") from error
+    return "refused" if verdict.known else verdict.status

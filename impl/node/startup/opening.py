@@ -35,7 +35,7 @@ from impl.storage.multidisk.directories import DataDirectory, Directories
 from impl.storage.multidisk.discovery import FoundDisks, find_disks
 from impl.storage.reserve import FreeSpace
 from impl.storage.store import Store
-from impl.tracing.segments import delete_all, segments_of
+from impl.tracing.segments import delete_all, move_earlier, require_known_schema, segments_of
 from impl.tracing.tracer import FileTrace, NoTrace, Tracer, complete
 
 QUICK_COMPARE_S: Final = 0.1
@@ -174,7 +174,12 @@ async def open_node(
 
 
 def _lock(start: _Startup) -> ExitStack:
-    """Lock the data directories of this node; raises ConfigError if another process holds one."""
+    """Lock the data directories of this node, as every change of them must do first.
+
+    Raises ConfigError if another process holds one, or if a later release has written the node's traces.
+    """
+    if start.settings.trace.enabled and start.settings.trace.directory:
+        require_known_schema(start.settings.trace.directory, start.node_id)
     with ExitStack() as locks:
         locks.callback(start.directories.release)
         for directory in start.directories.serving.values():
@@ -450,9 +455,12 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     )
     if added:
         log.info("completed the trace of the last incarnation", events=added)
+    traced = set[int]()
     if settings.trace.is_continuous:
+        traced = _move_earlier_traces(directory, node_id)
         _discard_broken_trace(directory, node_id, store)
-    store.records.begin(max(start.versions), {segment.incarnation for segment in segments_of(directory, node_id)})
+    traced.update(segment.incarnation for segment in segments_of(directory, node_id))
+    store.records.begin(max(start.versions), traced)
     tracer = FileTrace(
         directory,
         node_id,
@@ -466,6 +474,20 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     )
     tracer.start(start.cluster.cluster_id, start.cluster.node_ids, store.records.version)
     return tracer
+
+
+def _move_earlier_traces(directory: Path, node_id: str) -> set[int]:
+    """Keep the traces of earlier releases from continuous verification, and return their incarnations.
+
+    This release's specs do not describe them. Raises ConfigError.
+    """
+    try:
+        moved = move_earlier(directory, node_id)
+    except OSError as error:
+        raise ConfigError(f"{directory}: cannot be written: {error.strerror}; check trace.directory") from None
+    if moved:
+        log.info("moved the traces of an earlier release into a folder of their own", directory=str(directory))
+    return {segment.incarnation for segment in moved}
 
 
 def _discard_broken_trace(directory: Path, node_id: str, store: Store) -> None:

@@ -10,6 +10,7 @@ they respond. Once the membership has changed, traces are replayed against spec/
 
 If there is a gap between the progress and the traces, verification *begins again* at the end of the traces, without a
 checkpoint. The checker then follows only the paths that are created from that point on (checker/trace/piece.py).
+The same happens after an upgrade that has changed the trace schema, but does not count as a restart.
 """
 
 import asyncio
@@ -25,11 +26,12 @@ import msgspec
 import structlog
 
 from impl.base.environment import Clock, Disk
-from impl.base.errors import NotReady
+from impl.base.errors import InternalError, NotReady
+from impl.protocol.events import SCHEMA
 from impl.services.admin.snapshot import PIECE_BYTES, Sizes
 from impl.services.admin.verification import CHECKPOINT, REPORT, RESUME, VerificationResult, verify_piece
 from impl.storage.records import INCARNATIONS
-from impl.tracing.segments import Segment
+from impl.tracing.segments import Numbered, Segment, has_moved_earlier
 
 FAILURES_MAX: Final = 3
 """The number of consecutive passes without a verdict after which verification restarts at the end of the traces.
@@ -38,6 +40,7 @@ The unchecked traces are given up because they may themselves be the cause of th
 """
 REFUSALS_KEPT: Final = 3
 REFUSAL: Final = "refusal.txt"
+UPGRADED: Final = "the cluster was upgraded, so only paths that are created from now on are checked"
 
 log = structlog.get_logger(__name__)
 
@@ -86,6 +89,8 @@ class Progress(msgspec.Struct, frozen=True):
     """Whether any node has left the epoch of `scope`."""
     serial: int = 0
     """A number that increases each time that any node stores new progress. The highest marks the latest copy."""
+    schema: int = SCHEMA
+    """The schema of the traces that were checked. It is also the format number of this record."""
 
 
 UNFOLLOWED: Final = Position(incarnation=0)
@@ -215,9 +220,11 @@ class ContinuousVerifier:
         """Replace this node's progress with a copy from another node, if `serial` is higher than the local one.
 
         Raises:
-            AmberioError: The other node does not respond, or its progress no longer has that serial number.
+            AmberioError: The other node does not respond, or its progress no longer has that serial number, or a later
+                release has stored this node's progress.
             OSError: The copy cannot be written.
         """
+        await asyncio.to_thread(self._stored_schema)  # never replace the progress of a later release
         if serial > await asyncio.to_thread(self.serial):
             pieces: list[bytes] = []
             while piece := await self._cluster.read_progress(node, serial, sum(map(len, pieces))):
@@ -242,6 +249,8 @@ class ContinuousVerifier:
         latest = max(kept, key=lambda node: kept[node].serial)
         await self.adopt(latest, kept[latest].serial)
         serving = {node: own for node, own in kept.items() if node not in former}
+        if await asyncio.to_thread(self._stored_schema) < SCHEMA:
+            return await self._begin_again(serving, UPGRADED)
         progress, checkpoint = await asyncio.to_thread(self._load, serving)
         reason = why_discontinued(progress, serving)
         if reason and not progress.serial:
@@ -280,10 +289,26 @@ class ContinuousVerifier:
         ends = {node: Position(own.segments[-1].incarnation, own.segments[-1].end) for node, own in kept.items()}
         positions = dict.fromkeys(self._cluster.former(), UNFOLLOWED) | ends
         await asyncio.to_thread(self._save, Progress(common_scope(kept), positions), b"")
-        self._failures, self.restarts, self.report = 0, self.restarts + 1, ""
+        self._failures, self.restarts, self.report = 0, self.restarts + (reason != UPGRADED), ""
         log.warning("verification begins again, with the paths that are created from now on", reason=reason)
         await self._cluster.release(ends, is_verified=False)
         return VerificationResult(status="unchecked", reasons=[f"verification begins again: {reason}"])
+
+    def _stored_schema(self) -> int:
+        """Return the trace schema of the stored progress. Raises InternalError if a later release has stored it.
+
+        If there is no progress, the result is below `SCHEMA` only if an earlier release has left traces here.
+        """
+        try:
+            schema = msgspec.json.decode(self._piece(0).partition(b"\n")[0], type=Numbered).schema
+        except msgspec.DecodeError:
+            return 0 if has_moved_earlier(self._directory.parent) and not self._file.exists() else SCHEMA
+        if schema > SCHEMA:
+            raise InternalError(
+                f"{self._file} is from a later release of Amberio: it has the trace schema {schema}, and this release "
+                f"has {SCHEMA}; start that release, or remove the file"
+            )
+        return schema
 
     def _load(self, kept: Mapping[str, Kept]) -> tuple[Progress, bytes]:
         """Return the stored progress and checkpoint, or those of a new cluster if the file is missing or invalid."""

@@ -12,12 +12,13 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
 from impl.base.errors import AmberioError, InternalError, NotYetBuilt, TooLarge
 from impl.host.child_python import module_command, module_path
+from impl.host.release import release
 from impl.services.admin.snapshot import Line, TraceSource, decode_line, take_snapshot
 from impl.storage.records import INCARNATIONS
 
@@ -154,8 +155,9 @@ def _ever_members(run: Path) -> set[str]:
 async def _check(run: Path, spec: str, nodes: Collection[str], began_ms: int, *options: str) -> VerificationResult:
     manifest = f"spec/{spec}/manifest.toml"
     described = {"id": "cluster", "manifest": manifest, "nodes": sorted(nodes), "traces_only": True}
-    (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
-    command = module_command("checker", "verify", ".", "--json", "--jvms=1", *options)
+    described |= {"release": release(), "epoch_ms_at_zero_us": began_ms}
+    (run / "run.json").write_bytes(msgspec.json.encode(described))
+    command = module_command("checker", "verify", ".", "--record", "--json", "--jvms=1", *options)
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         *command, cwd=run, env=os.environ | module_path(), stdout=pipe, stderr=pipe
@@ -174,7 +176,8 @@ async def _check(run: Path, spec: str, nodes: Collection[str], began_ms: int, *o
 def _summarize(verdict_json: bytes) -> VerificationResult:
     """Reduce the checker's JSON verdict (checker/verdict.py) to the summary that the console shows."""
     verdict = msgspec.json.decode(verdict_json)
-    trace = next(check for check in verdict["checks"] if check["name"] == "trace")
+    unmade: dict[str, Any] = {"observations": 0, "anomalies": []}  # as for the traces of another release
+    trace = next((check for check in verdict["checks"] if check["name"] == "trace"), unmade)
     return VerificationResult(
         status=verdict["status"],
         events=trace["observations"],

@@ -15,12 +15,13 @@ from msgspec.structs import replace
 
 from checker.errors import CannotCheck
 from checker.history.amberio import claims
+from checker.provenance.choice import WhichSpecs
 from checker.replay.explain import NOT_A_STEP
 from checker.replay.replay import NO_CANARY
 from checker.resources import spec_file
 from checker.run_file import RunFile, earlier_parts
 from checker.session import Session
-from checker.verdict import HISTORY, TRACE, Anomaly, Check, Verdict, run_check
+from checker.verdict import COMPATIBILITY, HISTORY, TRACE, Anomaly, Check, Verdict, run_check
 from checker.verify import NOTHING_TO_CHECK, Options, verify
 from tracegen.amberio.cluster.reached import Reached, reached_by_run
 from tracegen.core.errors import HarnessError
@@ -105,7 +106,9 @@ def _session() -> Session:
 
 def _verdict(source: Path, manifest: Path | None = None) -> Verdict:
     """Check a directory or a log, and return a reproducible verdict, without timings or temporary paths."""
-    options = Options(manifest, jvms=1, timeout_s=TLC_TIMEOUT_S, is_brief=True, session=_session())
+    options = Options(
+        manifest, jvms=1, timeout_s=TLC_TIMEOUT_S, is_brief=True, session=_session(), specs=WhichSpecs.CURRENT
+    )
     verdict = verify(source, options)
     checks = [replace(check, anomalies=[*map(_in_one_line, check.anomalies)]) for check in verdict.checks]
     return Verdict(checks=checks, replay=verdict.replay).extended(*_failures_to_check(verdict, source))
@@ -127,7 +130,7 @@ def _in_one_line(anomaly: Anomaly) -> Anomaly:
 def _failures_to_check(verdict: Verdict, source: Path) -> Iterator[Check]:
     """Yield a failed check for each reason why traces or history could not be checked, except too few events."""
     for check in verdict.checks:
-        if check.anomalies or not (check.name == TRACE or (check.name == HISTORY and not check.model)):
+        if check.anomalies or not (check.name in (TRACE, COMPATIBILITY) or (check.name == HISTORY and not check.model)):
             continue
         for reason in check.reasons:
             if reason.endswith((NO_CANARY, NOTHING_TO_CHECK)):

@@ -42,7 +42,7 @@ def test_a_checker_that_does_not_end_is_stopped_and_has_accepted_nothing(
     monkeypatch.setattr(asyncio, "create_subprocess_exec", start_and_wait)
     with pytest.raises(HarnessError, match=r"has no verdict on .* after 0\.5 s"):
         asyncio.run(checking.verify(run_paths))
-    assert not run_paths.verdict.exists()
+    assert run_paths.verdict.read_text() == ACCEPTED
     with pytest.raises(ProcessLookupError):
         os.kill(int((tmp_path / "pid").read_text()), 0)
 

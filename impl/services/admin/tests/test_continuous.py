@@ -7,6 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from impl.base.environment import RealClock, RealDisk
+from impl.base.errors import InternalError
+from impl.protocol.events import SCHEMA
 from impl.services.admin import continuous
 from impl.services.admin.continuous import Kept, Position, Progress, Scope, why_discontinued
 from impl.services.admin.verification import CHECKPOINT, VerificationResult
@@ -70,3 +72,31 @@ def test_a_quiet_cluster_is_accepted_once_something_was_checked(
 
     assert [status_of_pass(), status_of_pass(events=5), status_of_pass()] == ["unchecked", "accepted", "accepted"]
     assert [status_of_pass(skipped=5), status_of_pass()] == ["unchecked", "unchecked"]
+
+
+def verifier_with(traces: Path, progress: bytes | None) -> continuous.ContinuousVerifier:
+    """Return the verifier of a node in its second incarnation that has stored `progress`, if that is not None."""
+    (directory := traces / "n1.verification").mkdir()
+    if progress is not None:
+        (directory / "progress").write_bytes(progress)
+    cluster = AsyncMock(kept=AsyncMock(return_value=kept((2, 0, 10))), former=tuple)
+    return continuous.ContinuousVerifier(cluster, directory, RealDisk(), RealClock())
+
+
+@pytest.mark.parametrize("progress", [b'{"scope":{"share":0.01},"positions":{},"serial":4}\n{"keys":{}}', None])
+def test_verification_begins_anew_after_an_upgrade_without_counting_a_restart(
+    tmp_path: Path, progress: bytes | None
+) -> None:
+    verifier = verifier_with(tmp_path, progress)
+    if progress is None:
+        (tmp_path / "n1.schema-1").mkdir()
+    (reason,) = asyncio.run(verifier.run_pass(lambda _: None, 1)).reasons
+    assert "upgraded" in reason and (verifier.restarts, list(verifier.problems())) == (0, [])
+    assert verifier._load({}) == (Progress(SCOPE, {"n1": Position(2, 10)}, serial=5 if progress else 1), b"")
+
+
+def test_the_progress_of_a_later_release_is_reported_and_kept(tmp_path: Path) -> None:
+    verifier = verifier_with(tmp_path, progress := b'{"schema":%d,"positions":[]}\n' % (SCHEMA + 1))
+    with pytest.raises(InternalError, match="later release"):
+        asyncio.run(verifier.run_pass(lambda _: None, 1))
+    assert (tmp_path / "n1.verification/progress").read_bytes() == progress

@@ -10,8 +10,7 @@ The last part stays in the run's directory. The others become runs of their own,
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-import msgspec
-
+from checker.provenance.copies import write_run_file
 from checker.run_file import EARLIER
 from tracegen.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 from tracegen.core.run_paths import RunPaths
@@ -71,7 +70,7 @@ class Traces:
         for number, part in enumerate(earlier, start=1):
             paths = RunPaths(self._run_paths.root / EARLIER / str(number))
             paths.traces.mkdir(parents=True)
-            paths.run.write_bytes(msgspec.json.encode(common | _write(paths, part)))
+            write_run_file(paths.root, common | _write(paths, part))
         return common | _write(self._run_paths, last)
 
     def _read(self) -> TracePart:

@@ -6,8 +6,7 @@ In the end, every path must hold what the script expects, and the cluster must b
 from collections.abc import Mapping
 from typing import Final
 
-import msgspec
-
+from checker.provenance.copies import write_run_file
 from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.amberio.cluster.checking import check_run
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
@@ -81,7 +80,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         deployment.traces.end()
         deployment.cluster.sim_bucket.responses.write(run_paths.root)
     about = {"id": case.name, "scenario": case.scenario, "seed": seed, "backend": "sim", "problems": problems}
-    run_paths.run.write_bytes(msgspec.json.encode(about | deployment.traces.finish("the incident's script")))
+    write_run_file(run_paths.root, about | deployment.traces.finish("the incident's script"))
     verdict, reached = check_run(run_paths)
     return RunResult(verdict=verdict, counts={"events": verdict.events}, reached=reached)
 

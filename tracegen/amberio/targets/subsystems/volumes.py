@@ -14,9 +14,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
-import msgspec
-
 from checker.history.blocks import BlockRequest
+from checker.provenance.copies import write_run_file
 from impl.base.errors import AmberioError, ChecksumMismatch
 from impl.components.volumes.disk import VolumeDevice
 from impl.components.volumes.log.objects import VolumeLayout
@@ -72,7 +71,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     history = run.load.history
     run.load.save(run_paths.history)
     (run_paths.root / "volumes.ndjson").write_bytes(events)
-    run_paths.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": case.seed, "problems": problems}))
+    write_run_file(run_paths.root, {"manifest": MANIFEST, "seed": case.seed, "problems": problems})
     verdict, _ = check_run(run_paths)
     counts = {"responses": sum(each.return_us is not None for each in history), "attachments": events.count(b'"Claim"')}
     return RunResult(verdict=verdict, counts=counts, injected=run.injected, effective=run.effective)

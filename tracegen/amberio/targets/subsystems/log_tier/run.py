@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from checker.provenance.copies import write_run_file
 from impl.base.errors import AmberioError, ChecksumMismatch, OriginCorrupted, OutcomeUnknown
 from impl.base.model import Head, WholeBody
 from impl.components.logtier.errors import HistoryExpired, LogGap
@@ -51,7 +52,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     run_paths.make()
     (run_paths.root / "log.ndjson").write_bytes(events)
     described = {"manifest": MANIFEST, "seed": case.seed, "traces_only": True, "problems": problems}
-    run_paths.run.write_bytes(msgspec.json.encode(described))
+    write_run_file(run_paths.root, described)
     verdict, _ = check_run(run_paths)
     if not problems:
         (recoveries := run_paths.root / "recovery.ndjson").write_bytes(trace_recoveries(case.seed))
