@@ -29,6 +29,9 @@ INLINE = re.compile(r"(?<!`)`([^`\n]+)`(?!`)")
 OURS = re.compile(r"(?:[A-Z_]+=\S+ +)*(?:\.venv/bin/)?(tracegen|checker|make|amberio|python -m impl\.\w+) +(.*)")
 OF_SERVER = re.compile(r"(?:start|join|drain|undrain|quickstart) .+")
 """The pattern of a server command that a sentence mentions without the program's name."""
+CHANGELOG = ROOT / "docs/changelog.md"
+OLD_NAMES = re.compile(r"^\|[^|]*", re.MULTILINE)
+"""The pattern of the first column of the changelog's tables, which names what is gone."""
 APPS = {
     "tracegen": tracegen.cli.main.app,
     "checker": checker.cli.main.app,
@@ -115,10 +118,34 @@ def test_documented_commands_have_valid_arguments(document: Path, monkeypatch: p
     """A command that is quoted within a sentence may omit required arguments."""
     monkeypatch.setenv("AMBERIO_ENDPOINT", "http://127.0.0.1:8080")
     text = document.read_text(encoding="utf-8")
+    text = OLD_NAMES.sub("", text) if document == CHANGELOG else text
     assert [(*call, why) for call in called(shown_in(text)) if (why := refusal(*call))] == []
     inline = [f"python -m impl.server {code}" if OF_SERVER.fullmatch(code) else code for code in INLINE.findall(text)]
     wrong = [(*call, why) for call in called(inline) if (why := refusal(*call))]
     assert [each for each in wrong if "MissingParameter" not in each[2]] == []
+
+
+def missing(line: str) -> list[str]:
+    """Return the shortest beginning of a command that does not exist, or else the command with each unknown option."""
+    program, *rest = line.split()
+    words = [word for word in rest if not word.startswith("-")]
+    commands, found = commands_of(program), None
+    for depth, word in enumerate(words, 1):
+        if word not in commands:
+            return [" ".join([program, *words[:depth]])]
+        found = commands[word]
+        commands = getattr(found, "commands", {})
+    assert found is not None
+    known = {option for parameter in found.params for option in (*parameter.opts, *parameter.secondary_opts)}
+    return [" ".join([program, *words, option]) for option in rest[len(words) :] if option not in known]
+
+
+def test_each_command_of_an_earlier_manual_exists_or_has_an_upgrade_step() -> None:
+    lines = Path(__file__).with_name("earlier_commands.txt").read_text(encoding="utf-8").splitlines()
+    gone = {name for line in lines if not line.startswith("#") for name in missing(line)}
+    named = INLINE.findall("\n".join(OLD_NAMES.findall(CHANGELOG.read_text(encoding="utf-8"))))
+    assert gone
+    assert {name for name in gone if not any(f"{each} ".startswith(f"{name} ") for each in named)} == set()
 
 
 NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "tls_bind_addr": "127.0.0.1:8443", "disks": [{"path": "/disk"}]}
