@@ -3,9 +3,16 @@
 Each entry is a change that the manual states. A difference that loses what a user stored never belongs here.
 """
 
-from typing import Any
+from hashlib import sha256
+from typing import Any, Final
 
-from integration.stability.reads import Read, Response, without
+from integration.stability.reads import Response, without
+from integration.stability.sites import KEYS
+
+_ACCOUNT_OF_KEY: Final = {key: account for account, (key, _) in KEYS.items()} | {
+    sha256(key.encode()).hexdigest(): sha256(account.encode()).hexdigest() for account, (key, _) in KEYS.items()
+}
+"""The name and the canonical id of each access key's account, by those of the key."""
 
 
 def upgraded_settings(settings: dict[str, Any]) -> dict[str, Any]:
@@ -16,9 +23,14 @@ def upgraded_settings(settings: dict[str, Any]) -> dict[str, Any]:
     return settings
 
 
-def today(read: Read, recorded: Response) -> Response:
-    """Return the response that this checkout must give to a recorded read."""
-    return recorded
+def after_upgrade(recorded: Any) -> Any:
+    """Return a response with accounts as owners, where 2d04ddb named their access keys (docs/changelog.md)."""
+    if isinstance(recorded, dict):
+        return {
+            name: _ACCOUNT_OF_KEY.get(value, value) if name in ("ID", "DisplayName") else after_upgrade(value)
+            for name, value in recorded.items()
+        }
+    return list(map(after_upgrade, recorded)) if isinstance(recorded, list) else recorded
 
 
 def after_recovery(recorded: Response) -> Response:

@@ -331,6 +331,18 @@ class Filler:
         self._read("GET /granted/public", by="anonymous")
         self._put("granted", "private", b"private")
         self._read("GET /granted/private", 403, by="anonymous")
+        for key in ("by-policy", "denied-by-policy"):
+            self._put("granted", key, key.encode(), ACL="public-read" if key.startswith("denied") else "private")
+        of_bob = {"Action": "s3:GetObject", "Principal": {"AWS": [self._site.keys["bob"][0]]}}
+        statements = [
+            {"Effect": "Allow", "Resource": "arn:aws:s3:::granted/by-policy", **of_bob},
+            {"Effect": "Deny", "Resource": "arn:aws:s3:::granted/denied-by-policy", **of_bob},
+        ]
+        self._s3.put_bucket_policy(
+            Bucket="granted", Policy=json.dumps({"Version": "2012-10-17", "Statement": statements})
+        )
+        self._read("GET /granted/by-policy", by="bob")
+        self._read("GET /granted/denied-by-policy", 403, by="bob")
         self._s3.put_bucket_acl(Bucket="granted", ACL="public-read")
         self._document("GET /granted?acl")
         self._document("GET /granted?list-type=2", by="anonymous")

@@ -2,7 +2,8 @@
 
 A listing has one line for each *owner*, such as a class or a configuration section. The line has the owner's name
 followed by its *members*, such as fields or settings. A member's text contains everything that must not change about
-it, and ends with `!` if the member is required. The only compatible changes are new owners and new optional members.
+it, and ends with `!` if the member is required. Compatible changes add owners or optional members, or make a
+required member optional.
 """
 
 import dataclasses
@@ -44,7 +45,8 @@ def breaks(frozen: str, current: str, changelog: str = "") -> list[str]:
 
     A change is incompatible if `current` removes or alters a member of `frozen`, or adds a required member to an
     existing owner (a class, function or section). A change is left out if `changelog` has the member's full name as
-    code, such as `log.lease_s`. A choice must follow its setting's name, and a function's name covers its parameters.
+    code, such as `log.lease_s`. A choice must follow its setting's name. A function's name covers its parameters, and
+    the name of an owner that is gone covers all its members.
     """
     before, now = (
         {owner: set(members) for owner, *members in map(str.split, text.splitlines())} for text in (frozen, current)
@@ -52,13 +54,14 @@ def breaks(frozen: str, current: str, changelog: str = "") -> list[str]:
     found: list[tuple[str, str, str]] = []
     for owner, members in before.items():
         own = now.get(owner, set())
-        found += ((owner, "has lost", member) for member in sorted(members - own))
+        relaxed = {f"{member.partition('=')[0]}!" for member in own}  # a required member may become optional
+        found += ((owner, "has lost", member) for member in sorted(members - own - relaxed))
         found += ((owner, "now requires", member) for member in sorted(own - members) if member.endswith("!"))
     quoted = re.findall("`([^`]+)`", changelog)
     return [
         f"{owner} {change} {member}"
         for owner, change, member in found
-        if not any(re.search(_name_pattern(owner, member), code) for code in quoted)
+        if not any(re.search(_name_pattern(owner, member, is_gone=owner not in now), code) for code in quoted)
     ]
 
 
@@ -110,8 +113,11 @@ LISTS: Final[Mapping[str, Callable[[], Members]]] = {
 }
 
 
-def _name_pattern(owner: str, member: str) -> str:
-    """Return the regular expression for the name under which users know a member."""
+def _name_pattern(owner: str, member: str, is_gone: bool) -> str:
+    """Return the regular expression for the name under which users know a member. `is_gone` refers to its owner."""
+    if is_gone and owner != ".":
+        command = re.sub("^(verdict|toml):", "", owner).removesuffix("()").replace(":", " ")
+        return rf"^{re.escape(command)}(\(\))?$|{_name_pattern(owner, member, is_gone=False)}"
     owner = owner.rpartition(":")[2].removesuffix("()").strip(".")
     is_signature = re.match(r"class$|\(\)$|\d*:", member)
     name = owner if is_signature else f"{owner}.{re.split('[:=~!]', member)[0]}".strip(".")

@@ -60,9 +60,8 @@ def check_upgrade(file: Path, root: Path) -> None:
             at = {"Bucket": bucket, "Key": key} | ({"VersionId": version} if version else {})
             assert s3.get_object(**at)["Body"].read() == body, at
             s3.delete_object(**at, BypassGovernanceRetention=True)  # so that the lists are the recorded ones again
-        finished = [each for each in recording.responses if "?upload" in each[0].line]
         assert "Uploads" not in s3.list_multipart_uploads(Bucket="photos")
-        assert_responses(site, [each for each in recording.responses if each not in finished])
+        assert_responses(site, _without_uploads(recording))
 
 
 def check_recovery(recording: Recording, root: Path, has_lost_backlog: bool = True) -> None:
@@ -74,7 +73,7 @@ def check_recovery(recording: Recording, root: Path, has_lost_backlog: bool = Tr
         for bucket in set(recording.buckets) - {"shared"}:
             line = f"GET /{bucket}?versions"
             wait_until(lambda line=line: site.send(line).status != 503, "versions are not imported", every_s=0.2)
-        promised = [each for each in recording.responses if "?upload" not in each[0].line]
+        promised = _without_uploads(recording)
         if has_lost_backlog:
             promised = [each for each in promised if each[0].is_recoverable] + recording.lists_before_backlog
         assert_responses(site, [(read, changes.after_recovery(response)) for read, response in promised])
@@ -85,7 +84,7 @@ def assert_responses(site: Site, responses: Iterable[tuple[Read, Response]]) -> 
     wrong = []
     for (read, recorded), node in zip(responses, cycle(site.names)):
         has_expired = read.expires_ms is not None and read.expires_ms < time.time() * 1000
-        expected = {"status": 401} if has_expired else changes.today(read, recorded)
+        expected = {"status": 401} if has_expired else changes.after_upgrade(recorded)
         found = differences(expected, response_to(read, site, node))
         wrong += [f"{read}: {path} was {old!r:.300}, and is {new!r:.300}" for path, old, new in found]
     assert not wrong, "\n".join((f"{len(wrong)} differences:", *wrong[:SHOWN_MAX]))
@@ -99,6 +98,11 @@ def wait_until_shipped(recording: Recording) -> None:
             f"{place} is not shipped",
             every_s=0.2,
         )
+
+
+def _without_uploads(recording: Recording) -> list[tuple[Read, Response]]:
+    """Return the responses that do not show unfinished uploads, whose queries are `uploads` and `uploadId`."""
+    return [(read, response) for read, response in recording.responses if "?upload" not in read.line]
 
 
 def _finish_uploads(site: Site, recording: Recording) -> dict[tuple[str, str, str | None], bytes]:

@@ -35,16 +35,22 @@ def test_nothing_stable_is_removed_changed_or_newly_required_unless_the_changelo
     assert names.breaks((release / f"{name}.txt").read_text(), names.text_of(names.LISTS[name]()), changelog) == []
 
 
-def test_only_new_owners_and_optional_members_are_additions() -> None:
+def test_only_new_owners_and_optional_members_are_compatible() -> None:
     assert names.breaks("a x! y\n", "a x! y z\nb w!\n") == []
+    assert names.breaks("a x! y!\n", "a x y=1\n") == []
     assert names.breaks("a x! y\nb w\n", "a x! z!\n") == ["a has lost y", "a now requires z!", "b has lost w"]
 
 
 def test_the_changelog_excuses_only_the_names_that_it_has_as_code() -> None:
     before = "log size:int=1 mode~fast mode~slow\nLock.take () 0:self! 1:wait\n. top:int=1\n"
     assert names.breaks(before, "", "`log.size`, `log.mode: fast`, `log.mode: slow`, `Lock.take()`, `top`") == []
-    assert names.breaks("log size:int=1\n", "", "log.size, `size`, `log`, `log.size_max`, `catalog.size`") != []
+    assert names.breaks("log size:int=1\n", "", "log.size, `size`, `log.size_max`, `catalog.size`") != []
     assert names.breaks("log mode~fast mode~slow\n", "", "`log.mode: fast`") == ["log has lost mode~slow"]
+
+
+def test_the_name_of_an_owner_excuses_its_members_only_if_the_owner_is_gone() -> None:
+    before, changelog = "checker:weaken 0 1\nchecker:verify 0 1\n", "`checker weaken`, `checker verify`"
+    assert names.breaks(before, "checker:verify 0\n", changelog) == ["checker:verify has lost 1"]
 
 
 @pytest.mark.gate
