@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from checker.tests.provenance.old_runs import check_out
 from impl.host.release import release
 from impl.protocol.events import SCHEMA
+from integration.stability.commits import Commit
 from integration.support.cluster import Nodes, running
 from integration.support.presets import ADMINISTERED
 
@@ -41,7 +41,7 @@ def contents(folder: Path, pattern: str) -> dict[Path, bytes]:
 @pytest.mark.deep
 @pytest.mark.parametrize(("commit", "has_passed"), [("5e121704", True), ("66f85f9b", True), ("2ea47b6b", False)])
 def test_an_upgrade_keeps_the_earlier_traces_and_raises_no_alert(commit: str, has_passed: bool, tmp_path: Path) -> None:
-    tree = check_out(commit, tmp_path / "tree")
+    tree = ("env", f"PYTHONPATH={Commit(commit).tree()}")
     with running(Upgraded(tmp_path, 3, trace=True, preset=ADMINISTERED, more=CONTINUOUS, earlier=tree)) as nodes:
         work(nodes, "old")
         if has_passed:

@@ -11,8 +11,9 @@ from typer.testing import CliRunner
 from checker.provenance.copies import snapshot_of
 from checker.resources import release, spec_file
 from checker.run_file import RUN_FORMAT, RunFile
-from checker.tests.provenance.old_runs import COMMITS, check_out, contents, unpack
+from checker.tests.provenance.old_runs import COMMITS, contents, unpack
 from checker.verdict import read_verdict
+from integration.stability.commits import Commit
 from tracegen.amberio import MANIFEST_NAME
 from tracegen.cli.main import app
 
@@ -62,7 +63,10 @@ def test_a_run_that_a_commit_records_now_is_not_refused_and_that_commit_still_ac
         command = [*tree, sys.executable, "-m", *arguments]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=False)
 
-    tree, scenario = check_out(commit, tmp_path / "tree"), unpack(commit, tmp_path / "fixture") / "scenario.toml"
+    tree, scenario = (
+        ("env", f"PYTHONPATH={Commit(commit).tree()}"),
+        unpack(commit, tmp_path / "fixture") / "scenario.toml",
+    )
     ended = python("tracegen", "run", str(scenario), "--backend=sim", "--seed=2", "--out=run", tree=tree)
     assert ended.returncode == 0, ended
     before = contents(tmp_path / "run")
