@@ -32,7 +32,7 @@ from impl.config.source import Source, suggest
 from impl.config.storage import BodySettings, EncryptionSettings, ReedSolomon, StorageSettings
 from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings, ShippingSettings, mode_by_rules
 from impl.config.tls import PeerTlsSettings, TlsSettings
-from impl.protocol.upgrade import NEWEST, OLDEST
+from impl.protocol.upgrade import NEWEST
 
 
 class JobSettings(Section, frozen=True):
@@ -120,8 +120,11 @@ class Settings(Section, frozen=True):
     nodes: Annotated[tuple[NodeSettings, ...], Key("initial_cluster.nodes")]
     replication: Annotated[Replication, Key("initial_cluster.replication"), Derived("by the number of nodes")]
     auth: AuthSettings
-    initial_cluster_version: Annotated[int, Range(OLDEST, NEWEST)] = NEWEST
-    """The [cluster version](../operate/upgrades.md) with which a new cluster begins. An existing one keeps its own."""
+    initial_cluster_version: Annotated[int, Range(1, NEWEST)] = NEWEST
+    """The [cluster version](../operate/upgrades.md) with which a new cluster begins. An existing one keeps its own.
+
+    A version that this release no longer supports, as in a saved configuration, stands for the oldest that it does.
+    """
     s3: S3Settings = S3Settings()
     access: AccessSettings = AccessSettings()
     native: NativeSettings = NativeSettings()

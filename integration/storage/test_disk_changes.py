@@ -8,7 +8,6 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from functools import partial
 from itertools import combinations, count
 from pathlib import Path
@@ -281,9 +280,10 @@ def test_any_two_of_six_disks_may_be_lost_after_a_kill(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-def test_the_data_of_a_release_without_disk_tables_is_spread_after_the_upgrade(tmp_path: Path) -> None:
-    earlier = {"PYTHONPATH": str(unpacked("5e121704")), "PYTHONSAFEPATH": "1"}
-    with running(replace(cluster(tmp_path, 1, *SIX, more=RS_4_2), environment=earlier)) as nodes:
+def test_the_data_of_a_cluster_version_without_disk_tables_is_spread_after_the_upgrade(tmp_path: Path) -> None:
+    earlier = {"PYTHONPATH": str(unpacked("2ea47b6b")), "PYTHONSAFEPATH": "1"}
+    more = RS_4_2 | {"initial_cluster_version": 1}
+    with running(cluster(tmp_path, 1, *SIX, more=more, environment=earlier)) as nodes:
         objects, home = Objects(nodes), nodes.disk("n1")
         objects.write(20)
         nodes.stop("n1")

@@ -1,11 +1,14 @@
 """The upgrade with a stop, from real earlier releases, which are taken from the git history."""
 
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
+import apsw
 import pytest
 
 from impl.protocol.upgrade import OLDEST, VERSIONS
+from impl.storage.layout import DATABASE
 from integration.support.cluster import running, wait_until
 from integration.support.presets import ADMINISTERED
 from integration.upgrade.mixed import Mixed
@@ -58,3 +61,18 @@ def test_old_and_new_nodes_refuse_each_other_and_all_data_is_there_once_all_are_
         del nodes.releases["n1"]
         nodes.start("n1")
         assert {path: nodes.get("n1", path).body for path in bodies} == bodies
+
+
+def test_a_cluster_that_was_stopped_halfway_through_finalizing_is_upgraded(tmp_path: Path) -> None:
+    old, more = dict.fromkeys(("n1", "n2", "n3"), unpacked("2ea47b6b")), {"initial_cluster_version": 1}
+    with running(Mixed(tmp_path, 3, preset=ADMINISTERED, more=more, disk_names=("a", "b"), releases=old)) as nodes:
+        etag = nodes.put("n1", "kept", b"1").json["etag"]
+        assert nodes.total("cluster_version") == 3 and [nodes.stop(node) for node in nodes.names] == [0, 0, 0]
+        with closing(apsw.Connection(str(nodes.disk("n1") / "a" / DATABASE))) as connection:
+            connection.pragma("user_version", 16)  # all that finalizing had done: one disk of one node is prepared
+        nodes.releases.clear()
+        nodes.start()
+        assert nodes.total("cluster_version") == 3 * OLDEST
+        assert nodes.json("cluster", "finalize") == {"before": OLDEST, "version": OLDEST}
+        kept = nodes.get("n3", "kept")
+        assert (kept.body, kept.headers["etag"]) == (b"1", etag)

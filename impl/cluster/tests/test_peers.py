@@ -485,7 +485,7 @@ def test_a_link_is_closed_when_the_other_node_takes_no_more_bytes() -> None:
     """The send buffer never drains if the peer has lost power, whereas a slow peer still accepts some bytes."""
     closed: list[str] = []
     link = SimpleNamespace(received_s=0.0, waiting_bytes=1000, taken_bytes=0, close=closed.append, send=lambda *_: None)
-    endpoint = SimpleNamespace(pulse=lambda: b"")
+    endpoint = SimpleNamespace(liveness=SimpleNamespace(pulse=lambda: b""))
     channel = channel_module.Channel("n2", ("127.0.0.1", 1), "control", endpoint)  # type: ignore[arg-type]
     channel._link = link  # type: ignore[assignment]
     for now_s in range(10, 15):

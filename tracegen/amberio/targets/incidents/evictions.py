@@ -166,7 +166,7 @@ async def reader_hangs_up(site: IncidentSite) -> None:
     await until("it is evicted", lambda: not site.holders("a"))
     site.origin.route("n1").faults.slow_s = 0.3
     _, response = await asyncio.gather(
-        site.deployment.at("n1", give_up()), site.client.ask("POST", f"{ORIGINS}/restore?path=a", **AS_ROOT)
+        site.deployment.at("n1", give_up()), site.client.ask("POST", f"{ORIGINS}/restore?path=a", b"", **AS_ROOT)
     )
     expect("the other reader's status", response.status, 200)
 
