@@ -6,6 +6,7 @@ import shutil
 from collections import namedtuple
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import apsw
 import pytest
@@ -310,7 +311,7 @@ def test_the_space_that_a_conversion_asks_for_holds_the_backup_the_copy_and_the_
     make_old(file := tmp_path / "registers.db", rows, number=number)
     old_bytes = file.stat().st_size
     with monkeypatch.context() as patch, pytest.raises(DiskFull) as refused:
-        patch.setattr(shutil, "disk_usage", lambda path: namedtuple("usage", "free")(0))
+        patch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=0))
         database.open_database(file)
     (asked,) = re.findall(r"(\d+) bytes are needed", str(refused.value))
     database.open_database(file).close()
