@@ -74,6 +74,8 @@ def test_a_cluster_verifies_and_deletes_its_traces_through_a_kill_of_the_verifie
         assert (second["status"], second["skipped"]) == ("accepted", 0), second
         assert second["events"] > 1.5 * first["events"]
         assert_moved(nodes.scrape(), metrics.VERIFICATION_EVENTS)
+        # a background job may have added an event during that pass, whose segment only the next one deletes
+        assert nodes.verdict()["status"] != "refused"
         assert nodes.total("trace_bytes") < written_bytes / 10
         assert nodes.total("verification_restarts_total") == 0
 
