@@ -375,13 +375,6 @@ class DiskConflict(AmberioError):
     remedy = "Do what the message says ([disks](../operate/disks.md))."
 
 
-class NotFinalized(AmberioError):
-    """The request needs a feature that becomes available only when an upgrade is finalized. Nothing was changed."""
-
-    code, status = "NotFinalized", 409
-    remedy = "Upgrade all nodes, and run `amberio cluster finalize` ([upgrades](../operate/upgrades.md))."
-
-
 class UpgradeIncomplete(AmberioError):
     """The upgrade cannot be finalized, because a node is down or still runs an earlier release."""
 

@@ -13,8 +13,9 @@ A recovered site needs every object exactly as it was, and so does a site that h
 label therefore also holds all remaining attributes, or refers to a record (`records.py`) if there is no space for them.
 
 A label without `amberio-format` has format 1, of which there are three earlier kinds. The earliest name no write that
-can be checked (`UNNAMED`). Those of bodies that were sent while they arrived (`Applied.staged`) name no size, and their
-objects end with a line that has the sizes of an encrypted body. And ACLs, locks and envelopes may be unsigned.
+can be checked (`UNNAMED`), and get a record after the upgrade. Those of bodies that were sent while they arrived
+(`Applied.staged`) name no size, and their objects end with a line that has the sizes of an encrypted body.
+And ACLs, locks and envelopes may be unsigned.
 """
 
 import binascii
@@ -77,6 +78,7 @@ class Imported(msgspec.Struct, frozen=True):
 
     If the object is known to be a version, `name` identifies its body (`records.name_of`), and `version` is its id.
     `recorded_at_ms` is the origin's Last-Modified of the record that has the rest of the label, or 0 if there is none.
+    `signature` is that record's, which stands in for the signature of an UNNAMED label.
     """
 
     etag: str
@@ -87,6 +89,7 @@ class Imported(msgspec.Struct, frozen=True):
     name: str = ""
     version: int = NULL_VERSION
     recorded_at_ms: int = 0
+    signature: str = ""
 
     @property
     def stored_bytes(self) -> int:
@@ -433,7 +436,8 @@ def seen(about: OriginObject, site: str) -> Seen:
     if not is_intact or not _NUMBER.fullmatch(generation):
         return Seen(True, 0, about.etag, modified_at_ms=about.modified_at_ms)
     is_in_place = metadata.get(KEY) in (None, _checksum(about.key))  # earlier releases wrote none
-    record = f"{generation}-{write}" if is_in_place and write.isalnum() and metadata.get(EXACT) == _IN_RECORD else ""
+    has_record = write == UNNAMED or metadata.get(EXACT) == _IN_RECORD
+    record = f"{generation}-{write}" if is_in_place and write.isalnum() and has_record else ""
     name, version = _version_in(about)
     is_ours = metadata[CLUSTER] == site
     return Seen(

@@ -1,20 +1,25 @@
-"""Queues the versions of heads that were shipped by a release whose origins got only current objects.
+"""Completes what an origin has of the heads that the earliest releases shipped, so that a recovery restores them whole.
 
-Such a head counts as shipped, so no queue shows what its origin lacks. Each replica checks all its heads once, and
-until then reports no backlog (backlog.py). A node that begins on empty disks has nothing to check.
+Those releases shipped only current objects, with labels that lack most attributes. Such a head counts as shipped, so no
+queue shows what its origin lacks. Each replica checks all its heads once, and until then reports no backlog
+(backlog.py). A node that begins on empty disks has nothing to check.
 """
 
 import asyncio
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
 from impl.base.background import BackgroundTask, Job
-from impl.base.errors import AmberioError, ChecksumMismatch
-from impl.base.model import SYSTEM_START
+from impl.base.concurrency import each
+from impl.base.errors import AmberioError, ChecksumMismatch, ObjectRefused
+from impl.base.model import SYSTEM_START, Head
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
+from impl.origin.bucket import records
 from impl.origin.exclusive.tiering import Tiering
+from impl.protocol.tiering import UNNAMED, names_write
 from impl.protocol.versions import is_flushed
 from impl.storage.engine import BACKFILLED
 
@@ -24,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 
 class Backfill(Job):
-    """The one-time job that queues for shipping the versions which an earlier release did not send to origins.
+    """The one-time job that sends origins the versions and the attributes which an earlier release left out.
 
     The job ends after a pass in which no path has failed.
     """
@@ -43,21 +48,24 @@ class Backfill(Job):
         If any path fails, the last such AmberioError is raised after all other paths have been tried, and nothing is
         recorded.
         """
-        context, after, has_more, failure = self._context, None, True, None
+        context, after, has_more = self._context, None, True
+        failures: list[AmberioError] = []
+
+        async def complete(path: str) -> None:
+            try:
+                await self._queue(path)
+            except (ChecksumMismatch, ObjectRefused) as error:  # no later pass would do better
+                log.error("a version cannot be queued for its origin", path=path, reason=str(error))
+            except AmberioError as error:
+                failures[:] = [error]
+
         while has_more:
             rows = await context.store.queries.scan("", after, context.settings.advanced.scan_page_rows, True)
-            for path, register in rows.registers:
-                if register.head is None or is_flushed(register.head) or path.startswith(SYSTEM_START):
-                    continue
-                try:
-                    await self._queue(path)
-                except ChecksumMismatch as error:  # no later pass would do better
-                    log.error("a version cannot be queued for its origin", path=path, reason=str(error))
-                except AmberioError as error:
-                    failure = error
+            heads = ((path, register.head) for path, register in rows.registers if not path.startswith(SYSTEM_START))
+            await each(complete, [path for path, head in heads if head and (not is_flushed(head) or _is_bare(head))])
             after, has_more = rows.end, rows.has_more
-        if failure is not None:
-            raise failure
+        if failures:
+            raise failures[0]
         await self._records.set_counter(BACKFILLED, 1)
 
     async def _queue(self, path: str) -> None:
@@ -65,8 +73,23 @@ class Backfill(Job):
             return
         if (head := await self._reader.head(path)) is not None:
             await self._tiering.queue_versions(path, head)
+            if _is_bare(head) and self._context.settings.is_recoverable:
+                await self._complete_label(path, head)
+
+    async def _complete_label(self, path: str, head: Head) -> None:
+        """Write the record of an object's attributes beside its label. That saves sending the body again."""
+        resolver = self._tiering.resolver
+        if (tier := await resolver.find(path, head)) and tier.can_hold(path):
+            record = replace(records.record_of(path, head), signature=await resolver.site.sign(path, head))
+            await tier.origin_bucket.put(tier.label_key(path, f"{head.generation}-{UNNAMED}"), records.encode(record))
 
     async def _wait(self) -> None:
         if self._records.is_backfilled:
             await asyncio.get_running_loop().create_future()  # forever
         await self._context.clock.sleep(RETRY_S)
+
+
+def _is_bare(head: Head) -> bool:
+    """Return whether a head may be at its origin with a label that lacks most attributes."""
+    is_shipped_object = bool(head.origin and head.recent) and not head.deleted and not head.is_imported
+    return is_shipped_object and names_write(UNNAMED, head.recent[-1])

@@ -271,7 +271,7 @@ async def checked(
     if not needs_signature(valid):
         return valid
     is_edited = not about.encryption.startswith(KMS) and tier.has_other_bytes(about.etag, valid.etag, valid.attributes)
-    signature = "" if is_edited else about.metadata.get(labels.SIGNATURE, "")
+    signature = "" if is_edited else about.metadata.get(labels.SIGNATURE, found.signature)
     seen, written_ms = labels.seen(about, site.name), max(about.modified_at_ms, found.recorded_at_ms)
     is_own = (bool(seen.labelled) or seen.is_inherited) and tier.origin.exclusive_since_ms <= about.modified_at_ms
     genuine = await site.authenticated(path, valid, signature, written_ms, is_own=is_own and not is_edited)
@@ -295,7 +295,8 @@ async def described(tier: OriginTier, path: str, about: OriginObject, site: str)
     found = await labels.imported(tier.origin_bucket, about.key, about)
     if not (seen.is_inherited or is_own):
         return labels.as_foreign(found, about)
-    shipped = replace(labels.as_shipped(found, about, record), recorded_at_ms=recorded_at_ms)
+    shipped = labels.as_shipped(found, about, record)
+    shipped = replace(shipped, recorded_at_ms=recorded_at_ms, signature=record.signature if record else "")
     if seen.is_inherited:
         return shipped
     is_edited = tier.has_other_bytes(about.etag, shipped.etag, shipped.attributes)

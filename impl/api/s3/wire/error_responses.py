@@ -38,7 +38,6 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.NotYetBuilt: ErrorCode("NotImplemented", 501),
     node.Overloaded: ErrorCode("SlowDown", 503),
     node.NotReady: ErrorCode("ServiceUnavailable", 503),
-    node.NotFinalized: ErrorCode("ServiceUnavailable", 503),
     node.NoQuorum: ErrorCode("ServiceUnavailable", 503),
     node.ReplacedMeanwhile: ErrorCode("ServiceUnavailable", 503),
     node.OutcomeUnknown: ErrorCode("ServiceUnavailable", 503),
