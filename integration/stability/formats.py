@@ -23,7 +23,7 @@ import apsw
 import msgspec
 from msgspec import inspect
 
-from checker import run_file, verdict
+from checker import operations, run_file, verdict
 from checker.trace import checkpoint as replay_checkpoint
 from impl.cluster import wire
 from impl.cluster.registry import embedded
@@ -40,7 +40,15 @@ from integration.support.packages import ROOT
 
 FROZEN: Final = Path(__file__).with_name("fixtures") / "formats"
 NOT_STORED: Final = (
-    *("impl.api", "impl.cli", "impl.config", "impl.etcd", "impl.keys.vault", "impl.access.policy", "impl.origin.events"),
+    *(
+        "impl.api",
+        "impl.cli",
+        "impl.config",
+        "impl.etcd",
+        "impl.keys.vault",
+        "impl.access.policy",
+        "impl.origin.events",
+    ),
     *("impl.server.doctor", "impl.server.http_workers", "impl.server.process", "impl.server.configuration"),
     *("impl.server.cache_command", "impl.server.recover_command", "impl.services.admin.verification"),
     *("impl.components.lakehouse.delta_sharing", "impl.components.lakehouse.catalog_commands"),
@@ -79,14 +87,18 @@ def current() -> dict[str, Format]:
         "label": Format(labels.FORMAT, dict.fromkeys(labels.OURS, "metadata")),
         "record": Format(records.FORMAT, described([records.Record])),
         "fence": Format(fence.FORMAT, described([fence.FenceRecord])),
-        "checkpoint": Format(layout.FORMAT, described([layout.Header, layout.CheckpointManifest, layout.Configuration])),
+        "checkpoint": Format(
+            layout.FORMAT, described([layout.Header, layout.CheckpointManifest, layout.Configuration])
+        ),
         "cache": Format(cache_file.FORMAT, described(_decoded_by(cache_file)) | _tables(cache_file._SCHEMA)),
         "registry": Format(embedded.FORMAT, described(_decoded_by(embedded))),
         "log-manifest": Format(log_manifest.FORMAT, described(_decoded_by(log_manifest))),
         "trace": Format(events.SCHEMA, _events()),
-        "run": Format(run_file.RUN_FORMAT, described([run_file.RunFile])),
+        "run": Format(run_file.RUN_FORMAT, described([run_file.RunFile, operations.Operation, operations.Fault])),
         "verdict": Format(verdict.SCHEMA, described([verdict.Verdict])),
-        "replay-checkpoint": Format(replay_checkpoint.CHECKPOINT_FORMAT, described([replay_checkpoint.ReplayCheckpoint])),
+        "replay-checkpoint": Format(
+            replay_checkpoint.CHECKPOINT_FORMAT, described([replay_checkpoint.ReplayCheckpoint])
+        ),
     }
     numbered = {each for one in own.values() for each in one.layouts}
     rest = {each: name for each, name in described(_decoded_by_the_server()).items() if each not in numbered}
