@@ -168,7 +168,7 @@ def _decoded_by(module: ModuleType) -> Iterator[Any]:
             case _:
                 continue
         try:
-            yield eval(ast.unparse(kind), dict(vars(module)))  # noqa: S307
+            yield eval(ast.unparse(kind), dict(vars(module)))
         except NameError:
             yield from (each for each in _structures(vars(module).values()) if each.__module__ == module.__name__)
 
