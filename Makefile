@@ -14,7 +14,7 @@ MINUTES ?= $(if $(SINCE),5,60)
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder \
   $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model proof mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
+.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model proof mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures formats lock clean
 
 # These stamps make a second `make` cost nothing. The first stands for the packages of `pip install .`, and the second
 # for those that the tests need as well.
@@ -189,3 +189,7 @@ dist: docs image  ## build a release in build/dist: source archive, wheel, image
 
 fixtures: .venv/.ready  ## have a commit's own code record its data and interfaces, COMMIT=main, which later ones must keep
 	$(BIN)/python -m integration.stability.record "$(COMMIT)"
+
+formats: .venv/.ready  ## freeze the layouts behind new format numbers, and list their digests
+	$(BIN)/python -m integration.stability.formats
+	$(BIN)/python -m integration.stability.digests

@@ -1,11 +1,26 @@
-"""The memory cache for pieces of parts is bounded, and keeps the pieces that are read repeatedly."""
+"""The memory caches, of registers and of pieces of parts, keep within their bounds."""
 
+import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.base.model import UNPROMISED, PartRef, Version, head_of
 from impl.storage.hot_pieces import COUNTED_BYTES_MIN, HotPieces
+from impl.storage.register_cache import RegisterCache
 
 SPANS = st.sampled_from([range(1), range(COUNTED_BYTES_MIN), range(1, 3 * COUNTED_BYTES_MIN)])
+
+
+@given(st.integers(1, 50), st.integers(0, 5000), st.integers(0, 50), st.integers(0, 5000))
+def test_a_cache_entry_is_charged_at_least_its_encoded_size(
+    versions: int, body_bytes: int, parts: int, note_bytes: int
+) -> None:
+    refs, attributes = (PartRef("0" * 64, 1),) * parts, (("note", "x" * note_bytes),)
+    version = Version(1, False, "0" * 32, 1, "text/plain", 0, bytes(body_bytes), refs, attributes)
+    register = msgspec.structs.replace(UNPROMISED, head=head_of(versions, (version,) * versions, (), 0))
+    cache = RegisterCache(0)
+    cache.put("path", register)
+    assert cache.size[1] >= len(msgspec.msgpack.encode(register))
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), SPANS), min_size=20), st.integers(0, 6 * COUNTED_BYTES_MIN))
