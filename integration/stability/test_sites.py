@@ -50,7 +50,8 @@ def test_a_site_that_is_lost_after_its_upgrade_is_recovered(commit: Commit, name
         with running(upgraded(recording, tmp_path)) as site:
             site.call(f"POST {ADMIN}/cluster/finalize", {})
             wait_until_shipped(recording)
-            wait_until(lambda: site.send(f"POST {ADMIN}/recovery/checkpoint", b"{}", "root").status == 200, every_s=0.5)
+            saving = f"POST {ADMIN}/recovery/checkpoint"
+            wait_until(lambda: site.send(saving, b"{}", "root").json.get("losses") == [], "data is at risk", every_s=1)
         check_recovery(recording, tmp_path, has_lost_backlog=False)
 
 
