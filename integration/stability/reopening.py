@@ -46,8 +46,11 @@ def successor(recording: Recording, root: Path) -> Site:
     return site
 
 
-def check_upgrade(file: Path, root: Path) -> None:
-    """Assert that a site gives its recorded responses, also after finalizing, new writes and a crash of all nodes."""
+def check_upgrade(file: Path, root: Path, is_small: bool = False) -> None:
+    """Assert that a site gives its recorded responses, also after finalizing, new writes and a crash of all nodes.
+
+    If `is_small` is true, only every fifth read is repeated after the crash.
+    """
     with unpacked(file, root) as recording, running(upgraded(recording, root)) as site:
         assert_responses(site, recording.responses)
         assert site.call(f"POST {ADMIN}/cluster/finalize", {})["version"] == NEWEST
@@ -61,7 +64,7 @@ def check_upgrade(file: Path, root: Path) -> None:
             assert s3.get_object(**at)["Body"].read() == body, at
             s3.delete_object(**at, BypassGovernanceRetention=True)  # so that the lists are the recorded ones again
         assert "Uploads" not in s3.list_multipart_uploads(Bucket="photos")
-        assert_responses(site, _without_uploads(recording))
+        assert_responses(site, _without_uploads(recording)[:: 5 if is_small else 1])
 
 
 def check_recovery(recording: Recording, root: Path, has_lost_backlog: bool = True) -> None:

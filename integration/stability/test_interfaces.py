@@ -20,6 +20,13 @@ RELEASES: Final = [commit for commit in recorded() if commit.has(Capability.STAB
 EACH_RELEASE: Final = pytest.mark.parametrize(
     "release", [commit.folder / "interfaces" for commit in RELEASES], ids=[commit.name for commit in RELEASES]
 )
+OLDEST_IN_THE_GATE: Final = pytest.mark.parametrize(
+    "release",
+    [
+        pytest.param(commit.folder / "interfaces", id=commit.name, marks=[pytest.mark.deep] if position else [])
+        for position, commit in enumerate(RELEASES)
+    ],
+)
 
 
 def run(*arguments: object) -> subprocess.CompletedProcess[str]:
@@ -54,7 +61,7 @@ def test_the_name_of_an_owner_excuses_its_members_only_if_the_owner_is_gone() ->
 
 
 @pytest.mark.gate
-@EACH_RELEASE
+@OLDEST_IN_THE_GATE
 def test_a_manifest_of_the_release_gives_the_same_verdicts_and_exit_codes(release: Path, tmp_path: Path) -> None:
     lock = shutil.copytree(release / "lock", tmp_path / "lock")
     verify = ("checker", "verify", lock / "run", "--manifest", lock / "spec/lock.toml")
@@ -67,7 +74,7 @@ def test_a_manifest_of_the_release_gives_the_same_verdicts_and_exit_codes(releas
 
 
 @pytest.mark.gate
-@EACH_RELEASE
+@OLDEST_IN_THE_GATE
 @pytest.mark.parametrize("plugin", ["system.py", "system.toml"])
 def test_a_plugin_of_the_release_runs(plugin: str, release: Path, tmp_path: Path) -> None:
     for name in (plugin, "server.py"):

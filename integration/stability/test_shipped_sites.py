@@ -72,7 +72,7 @@ def test_every_site_that_a_commit_shipped_is_kept_with_its_responses(commit: str
 
 
 @pytest.mark.parametrize("folder", FOLDERS)
-@pytest.mark.parametrize("name", ["cluster", "single"])
+@pytest.mark.parametrize("name", [pytest.param("cluster", marks=pytest.mark.deep), "single"])
 def test_a_shipped_site_is_served_before_and_after_finalizing(folder: str, name: str, tmp_path: Path) -> None:
     expected = unpack(folder, name, tmp_path)
     if name == "cluster":

@@ -32,8 +32,10 @@ def test_a_response_may_gain_fields_but_must_keep_its_values_and_lists() -> None
 
 @pytest.mark.gate
 @pytest.mark.parametrize(("commit", "name"), ALL)
-def test_a_site_gives_the_same_responses_after_an_upgrade(commit: Commit, name: str, tmp_path: Path) -> None:
-    check_upgrade(commit.folder / f"{name}.tar.xz", tmp_path)
+def test_a_site_gives_the_same_responses_after_an_upgrade(
+    commit: Commit, name: str, tmp_path: Path, is_small: bool
+) -> None:
+    check_upgrade(commit.folder / f"{name}.tar.xz", tmp_path, is_small)
 
 
 @pytest.mark.gate
