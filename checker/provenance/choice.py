@@ -10,7 +10,7 @@ from typing import Final
 from checker.errors import CannotCheck, Incompatible
 from checker.provenance.copies import COPIES_FILE, snapshot_of, unpacked, write_run_file
 from checker.provenance.releases import install, node_starts, other_release
-from checker.resources import specs
+from checker.resources import release, specs
 from checker.run_file import RecordedSpecs, RunFile, manifest_of, require_known_formats
 from checker.trace import manifest as manifests
 from checker.untrusted import read_json
@@ -80,9 +80,10 @@ def chosen_specs(
             raise
         raise Incompatible(f"{error}. {_use_copies(run_dir)}") from error
     if differences and not is_requested:
+        other = "" if run.release == release() else f"; or {install(run)}"
         raise Incompatible(
             f"{run_dir} was recorded against other specs than {file}: they differ in {differences}. "
-            f"{_use_copies(run_dir)}; or {install(run)}. To check it against today's specs, add --specs current"
+            f"{_use_copies(run_dir)}{other}. To check it against today's specs, add --specs current"
         )
     note = f"the specs are not those that the run was recorded against: they differ in {differences}"
     yield ChosenSpecs(file, specs(), (note,) if differences else ())

@@ -367,6 +367,8 @@ def _configure(draft: _Draft, found: _Found, trusts_unsigned: bool) -> None:
             sections["site"] |= _required_options(found)
     text = recover_config.with_sections(draft.text, sections)
     settings_of(_tree(text), os.environ, f"{draft.file.name}, with the lost site's settings")
+    if "archive" in sections and (saved.tree["archive"].get("s3") or {}).get("credentials"):
+        warn(f"note: add archive.s3.credentials to {draft.file}, or give every later start the same AWS_ variables")
     if left_out:
         warn(f"note: the lost site's {', '.join(left_out)} need secrets or files; add them to {draft.file}")
     try:

@@ -66,7 +66,7 @@ class Services:
 
         self.keys = keys
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
-        self.encryption = encryption = Encryption(node, self.keys, random, vault)
+        self.encryption = encryption = Encryption(node, self.keys, random, vault, settings.site.signed_since_ms)
         self.rotation = Rotation(
             node, self.keys, clock, settings.encryption.rotation_grace_s, writers.outboxes, guards.release_keys
         )

@@ -78,7 +78,7 @@ def test_a_plain_write_replaces_the_null_version_only(nodes: Nodes) -> None:
     nodes.put("n3", "mixed", b"plain again")
     assert get(nodes, "n1", "mixed", "?version=null").body == b"plain again"
     assert get(nodes, "n1", "mixed", "?version=2").body == b"kept"
-    assert nodes.delete("n2", "mixed").status == 200
+    assert nodes.ask("n2", "DELETE", blob("mixed") + "?version=null").status == 200
     assert nodes.get("n1", "mixed").body == b"kept"
 
 

@@ -87,6 +87,7 @@ MAY_DIFFER = {
     """,
     "which requests this node admits, and how it answers them; no other node relies on that": """
         limits: read_leases
+        site: signed_since_ms
         s3: region domains website_domains credentials_file simple_keys enabled anonymous customer_keys_without_tls
         s3: signature_v2 part_bytes_min
         grpc: enabled

@@ -47,7 +47,8 @@ class RouteTable:
         """
         route = self._route_of(request)
         if route is None:
-            return _failing(NoSuchRoute(f"nothing is served at {request.path[:200]!r}; the API is under /_/api/v1"))
+            advice = "the API is under /_/api/v1, and its objects under /_/api/v1/blobs"
+            return _failing(NoSuchRoute(f"nothing is served at {request.path[:200]!r}; {advice}"))
         if operation := route.operations.get(request.method):
             return operation
         allowed = tuple(method for method in METHODS if method in route.operations)

@@ -35,7 +35,7 @@ from impl.base.errors import (
     RangeNotSatisfiable,
     WriteIdReused,
 )
-from impl.base.model import INLINE_BODY_BYTES_MAX, Attributes, DiskStatus, Head, WholeBody
+from impl.base.model import INLINE_BODY_BYTES_MAX, WHOLE_OBJECT, Attributes, DiskStatus, Head, WholeBody
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.node.interface import BodySource, Written
 from impl.node.versions.reading import version_of
@@ -243,8 +243,8 @@ class NativeApi:
     async def delete(self, request: Request) -> Response:
         """Delete an object by replacing it with a tombstone, and respond with a `DeleteResponse`.
 
-        `?version=` removes only that version, and `?versioned=true` adds a delete marker on top of all versions. In a
-        bucket, a delete without a version behaves as in S3. Deleting an object again succeeds.
+        `?version=` removes only that version, and `?versioned=true` adds a delete marker on top of all versions. A
+        delete without either never exposes an older version, and in a bucket it behaves as in S3. It may be repeated.
 
         Raises:
             NeverWritten: The path was never written.
@@ -264,7 +264,7 @@ class NativeApi:
         elif (is_versioned := _is_versioned(request, query)) and request.bucket is None:
             written = await node.mark(path, condition=condition, write_id=write_id, versioned=is_versioned)
         elif request.bucket is None:
-            written = await node.delete(path, condition=condition, write_id=write_id)
+            written = await node.delete(path, condition=condition, write_id=write_id, version=WHOLE_OBJECT)
         else:
             written = await delete_current(node, request.bucket, path, condition=condition, write_id=write_id)
         if written.outcome == "refused" or written.is_id_taken:

@@ -27,7 +27,7 @@ from impl.base.summary import summary_of
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.node.coordinator import locks
 from impl.node.interface import BodySource, Listing, MemberStatus, ObjectListing, Written
-from impl.protocol.change import apply, is_attempt_of
+from impl.protocol.change import apply, is_attempt_of, resolved
 from impl.protocol.membership import Membership, founded
 from impl.protocol.operations import Amend, Condition, Delete, Mark, Put, Write
 from impl.protocol.placement import Site
@@ -302,6 +302,7 @@ class NodeDouble:
     def _change(self, path: str, change: Write) -> Written:
         slot = self.locate(path)[0]
         result = apply(change, self.heads.get(path))
+        change = resolved(change, result.head)
         if result.is_forbidden:
             raise locks.refusal(path, change, result.lock)
         if result.head is not None:

@@ -134,6 +134,18 @@ def test_an_id_names_one_body_however_numbered_and_other_versions_are_mixed(requ
     run(steps)
 
 
+@pytest.mark.parametrize("queries", [("version=1",), ("version=1", ""), ("", "versioned=true")])
+def test_a_delete_without_a_version_hides_all_versions_and_keeps_the_numbered_ones(queries: tuple[str, ...]) -> None:
+    async def steps(apis: BothApis) -> None:
+        written = [await document(apis, "PUT", NOTES, query, b"body") for query in queries]
+        assert await apis.request(ROOT, "DELETE", NOTES) == 200
+        assert await apis.request(ROOT, "GET", NOTES) == 410
+        (kept,) = (each["version"] for each, query in zip(written, queries, strict=True) if query)
+        assert await apis.request(ROOT, "GET", NOTES, f"version={kept}") == 200
+
+    run(steps)
+
+
 def test_of_concurrent_writes_of_one_number_only_one_succeeds() -> None:
     async def steps(apis: BothApis) -> None:
         writes = (apis.request(ROOT, "PUT", NOTES, "version=1", b"%d" % writer) for writer in range(3))

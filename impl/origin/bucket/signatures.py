@@ -20,8 +20,6 @@ from impl.origin.bucket.records import Record
 ACL: Final = "x-amz-acl"
 _RIGHTS: Final = (ACL, STATE_START + "lock")
 SIGNATURE_CHARS: Final = 32
-_NO_NAME: Final = b"\0"
-"""A binding that fits no object's name."""
 
 
 class Signable(Protocol):
@@ -60,12 +58,18 @@ def without_rights(attributes: Attributes) -> Attributes:
     return tuple(pair for pair in attributes if pair[0] not in _RIGHTS)
 
 
-def without_unbound(attributes: Attributes) -> Attributes:
-    """Return the attributes with any unbound envelope changed so that it opens under no name.
+def with_doubt(attributes: Attributes, written_ms: int) -> Attributes:
+    """Return the attributes with any unbound envelope marked as doubted, so that it does not open by default.
 
-    The envelope keeps its wrapped key, so the object is not destroyed if the cluster ships it again.
+    The mark is the origin's Last-Modified, `written_ms`, and replaces any that the envelope had. Nothing else changes,
+    so the object opens once the operator vouches for that time, even if the cluster has shipped it again.
     """
-    return tuple((name, _void(value) if _is_unbound(name, value) else value) for name, value in attributes)
+
+    def marked(envelope: str) -> str:
+        fields = msgspec.json.decode(envelope, type=dict[str, msgspec.Raw])
+        return msgspec.json.encode({**fields, "doubted_ms": max(written_ms, 1)}).decode()
+
+    return tuple((name, marked(value) if _is_unbound(name, value) else value) for name, value in attributes)
 
 
 def signature_of(key: bytes, path: str, version: Signable, *, covers_envelope: bool = True) -> str:
@@ -99,8 +103,3 @@ def _is_unbound(name: str, value: str) -> bool:
         return msgspec.json.decode(value, type=_Binding) == _Binding()
     except (msgspec.DecodeError, RecursionError):  # Such an envelope cannot be opened at all.
         return False
-
-
-def _void(envelope: str) -> str:
-    fields = msgspec.json.decode(envelope, type=dict[str, msgspec.Raw])
-    return msgspec.json.encode({**fields, "binding": _NO_NAME}).decode()

@@ -21,8 +21,8 @@ from impl.origin.bucket.signatures import (
     is_signed,
     needs_signature,
     signature_of,
+    with_doubt,
     without_rights,
-    without_unbound,
 )
 from impl.origin.definition import Origin
 from impl.protocol.operations import Condition
@@ -195,7 +195,8 @@ class SiteRegister:
         if is_signed(key, path, version, signature):
             return version.attributes
         since = await self.signed_since()
-        attributes = version.attributes if 0 < written_ms < since.envelopes_ms else without_unbound(version.attributes)
+        is_earlier = 0 < written_ms < since.envelopes_ms
+        attributes = version.attributes if is_earlier else with_doubt(version.attributes, written_ms)
         if (is_own and 0 < written_ms < since.rights_ms) or is_signed(
             key, path, version, signature, covers_envelope=False
         ):

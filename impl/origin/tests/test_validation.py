@@ -12,7 +12,7 @@ from impl.base.model import ENVELOPE, Attributes, Head
 from impl.origin.bucket import records
 from impl.origin.bucket.interface import OriginObject
 from impl.origin.bucket.labels import CLUSTER, GENERATION, SIGNATURE, Imported
-from impl.origin.bucket.signatures import ACL, is_signed, signature_of
+from impl.origin.bucket.signatures import ACL, is_signed, signature_of, with_doubt
 from impl.origin.exclusive.importer import checked
 from impl.origin.exclusive.site import SignedSince, SiteRegister
 from impl.origin.exclusive.tier import OriginTier
@@ -90,7 +90,7 @@ def test_a_label_gives_a_right_only_if_it_is_signed_and_on_the_same_bytes(right:
 
 
 UNBOUND = (ENVELOPE, '{"method":{"mode":"AES256"},"wrapped_key":"key"}')
-VOID = (ENVELOPE, '{"method":{"mode":"AES256"},"wrapped_key":"key","binding":"AA=="}')
+DOUBTED = (ENVELOPE, '{"method":{"mode":"AES256"},"wrapped_key":"key","doubted_ms":2000}')
 LOCK = (":lock", ",0,ON")
 
 
@@ -100,9 +100,9 @@ LOCK = (":lock", ",0,ON")
         (999, True, None, (LOCK, UNBOUND)),
         (999, False, None, (UNBOUND,)),
         (1000, True, None, (UNBOUND,)),
-        (2000, True, None, (VOID,)),
-        (0, True, None, (VOID,)),
-        (2000, True, (LOCK,), (LOCK, VOID)),
+        (2000, True, None, (DOUBTED,)),
+        (0, True, None, ((ENVELOPE, DOUBTED[1].replace("2000", "1")),)),
+        (2000, True, (LOCK,), (LOCK, DOUBTED)),
         (1000, True, (LOCK,), (LOCK, UNBOUND)),
         (2000, False, (LOCK, UNBOUND), (LOCK, UNBOUND)),
     ],
@@ -117,6 +117,10 @@ def test_a_lock_or_an_unbound_envelope_counts_only_if_it_is_signed_or_older_than
     assert (
         asyncio.run(SiteRegister.authenticated(site, "b/k", version, signature, written_ms, is_own=is_own)) == expected
     )
+
+
+def test_a_writer_at_the_origin_cannot_choose_the_time_of_a_doubted_envelope() -> None:
+    assert with_doubt(with_doubt((UNBOUND,), 5), 2000) == (DOUBTED,)
 
 
 def test_a_label_whose_record_was_rewritten_is_as_new_as_that_record() -> None:

@@ -105,8 +105,9 @@ def _check_conditions(subject: str, recorded: Origin, found: Origin) -> Finding:
     if found.is_read_only:
         return ORIGINS("ok", f"{subject} answers; it is read-only")
     if recorded.is_tested and (new := sorted(set(found.ignored_conditions) - set(recorded.ignored_conditions))):
-        text = f"{subject} ignores {', '.join(new)}, which it checked when it was attached"
-        return ORIGINS("error", text, "undo the change of the store or its proxy, or attach the bucket anew")
+        text = f"{subject} ignores {', '.join(new)}, which the test at its attachment did not find"
+        remedy = "undo any change of the store or its proxy; if there was none, attach the bucket anew"
+        return ORIGINS("error", text, remedy)
     if found.unsafe_conditions:
         text = f"{subject} ignores {', '.join(found.unsafe_conditions)}, so a late request could undo a newer write"
         return ORIGINS("warning", text, "use a store, or a release of it, that checks these conditions")

@@ -155,7 +155,9 @@ class HttpWorker:
             random,
             s3.region,
             directory=directory,
-            encryption=Encryption(node, keys, random, None if vault is None else Vault(vault)),
+            encryption=Encryption(
+                node, keys, random, None if vault is None else Vault(vault), settings.site.signed_since_ms
+            ),
             writers=Writers(node, s3.rules),
             quotas=Quotas(node, clock),
             guard=BucketGuard(node, _in_node),

@@ -53,14 +53,17 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     private: bytes = b""
     binding: bytes = b""
     format: int = UNNUMBERED
+    doubted_ms: int = 0
 
-    def is_for(self, secret: bytes, path: str) -> bool:
+    def is_for(self, secret: bytes, path: str, trusted_before_ms: int) -> bool:
         """Return whether the envelope, whose data key is `secret`, may be opened for the object at `path`.
 
-        An envelope of format 1 without a binding opens under any name. One from an origin is therefore imported only
-        if it is known to be genuine (impl/origin/bucket/signatures.py).
+        An envelope of format 1 without a binding opens under any name. If one from an origin is not known to be
+        genuine, `doubted_ms` is its time there (impl/origin/bucket/signatures.py), and must be trusted.
         """
         is_unbound = self.format == UNNUMBERED and not self.binding
+        if self.doubted_ms and self.doubted_ms >= trusted_before_ms:
+            return False
         return is_unbound or hmac.compare_digest(self.binding, binding_of(secret, path))
 
     @property

@@ -31,9 +31,15 @@ _KEY_ID: Final = re.compile(rf"(?:arn:(?:[a-z0-9-]{{0,64}}:){{4}})?(?:key/|alias
 
 
 class Encryption:
-    """The service that creates and unwraps per-version data keys, and encrypts and decrypts bodies with them."""
+    """The service that creates and unwraps per-version data keys, and encrypts and decrypts bodies with them.
 
-    def __init__(self, node: ObjectNode, keys: ClusterKeys, random: Random, vault: Vault | None = None) -> None:
+    `signed_since_ms` is the setting of that name, by which the operator vouches for doubted envelopes.
+    """
+
+    def __init__(
+        self, node: ObjectNode, keys: ClusterKeys, random: Random, vault: Vault | None = None, signed_since_ms: int = 0
+    ) -> None:
+        self._signed_since_ms = signed_since_ms
         self._node = node
         self._keys = keys
         self._random = random
@@ -81,7 +87,7 @@ class Encryption:
             raise KeyUnavailable(f"the key {method.key_id!r} is in Vault; give this node encryption.vault")
         else:
             secret = await self._vault.open(key_name(method.key_id), wrapped, _purpose(method))
-        if not envelope.is_for(secret, path):
+        if not envelope.is_for(secret, path, self._signed_since_ms):
             raise BadEnvelope(
                 f"{path!r} is not known to be encrypted for this bucket and key; read it under the name with which it "
                 "was written; if a release before 1.1 wrote it under this name, see site.signed_since_ms"

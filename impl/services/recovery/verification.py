@@ -27,6 +27,8 @@ from impl.services.recovery.version_check import check_records
 SAMPLED_CHUNKS: Final = 16
 ATTEMPTS_MAX: Final = 3
 PROBLEMS_MAX: Final = 20
+CLOCK_SKEW_MS_MAX: Final = 15 * 60_000
+"""The difference of clocks beyond which S3 refuses a request."""
 SAMPLED_LABELS: Final = 64
 
 OpenOrigin = Callable[[Origin, AccessKey | None], OriginBucket]
@@ -119,8 +121,19 @@ async def require_no_copy(checkpoint: ClusterCheckpoint, store: SiteStore) -> No
 
     A copy gives every object a new Last-Modified, so those labels would not be believed (`SignedSince`). A forged label
     is new too, but leaves the other objects old. The check takes a sample of the records and of the ordinary objects.
+
+    A checkpoint from before release 1.1 makes the site believe every label. It is therefore refused if the origin
+    received it long after it was sealed, because a writer there may have put it in the place of a later one.
     """
-    if (since := checkpoint.signed_since) is None or not since.envelopes_ms or checkpoint.manifest.home.bucket:
+    if (since := checkpoint.signed_since) is None:
+        stored = await store.origin_bucket.head(store.prefix + MANIFEST)
+        if stored.modified_at_ms > checkpoint.manifest.written_ms + CLOCK_SKEW_MS_MAX:
+            raise Unrecoverable(
+                "this checkpoint is from before release 1.1, and was copied or put back since, so the ACLs, locks and "
+                "encrypted objects at this origin may be forged; give --trust-unsigned if nobody has altered them"
+            )
+        return
+    if not since.envelopes_ms or checkpoint.manifest.home.bucket:
         return
 
     async def has_first_format(key: str) -> bool:

@@ -4,6 +4,7 @@ A repeated nonce would expose both plaintexts (NIST SP 800-38D, section 8).
 """
 
 import asyncio
+from contextlib import nullcontext
 from functools import partial
 from unittest.mock import AsyncMock
 
@@ -43,6 +44,16 @@ def test_a_data_key_opens_only_at_its_own_path_even_if_its_binding_is_removed_or
         for binding in (envelope.binding, theirs.binding, b""):
             with pytest.raises(BadEnvelope):
                 asyncio.run(encryption.open(path, replace(envelope, binding=binding), customer_key))
+
+
+@pytest.mark.parametrize("signed_since_ms", [0, 2000, 2001])
+def test_a_doubted_envelope_opens_only_if_the_operator_vouches_for_its_time(signed_since_ms: int) -> None:
+    node = NodeDouble()
+    encryption = Encryption(node, keys_of(node), RealRandom(), signed_since_ms=signed_since_ms)
+    key = asyncio.run(encryption.new_key("k", Method("AES256")))
+    doubted = replace(key.envelope, binding=b"", format=1, doubted_ms=2000)
+    with nullcontext() if signed_since_ms > 2000 else pytest.raises(BadEnvelope):
+        assert asyncio.run(encryption.open("k", doubted)).envelope == doubted
 
 
 def test_an_envelope_that_is_made_to_look_like_an_unbound_one_does_not_decrypt_its_body() -> None:
