@@ -64,7 +64,8 @@ def test_no_attribute_is_a_hook_that_does_nothing_until_it_is_assigned() -> None
 def test_the_section_archive_is_read_only_where_configurations_are_parsed_or_written() -> None:
     reads = re.compile(r"\b(settings|own|lost)\.(archive|init_scan\.enabled)\b")
     readers = {name for name, text in sources().items() if reads.search(text) and not name.endswith("settings.py")}
-    assert readers == {"origin/configured.py", "server/recover_config.py"}
+    converts_early_data = "storage/multidisk/databases.py"  # It only passes the section on to storage/early.py.
+    assert readers == {"origin/configured.py", "server/recover_config.py", converts_early_data}
 
 
 @pytest.mark.parametrize("body", ["a = A()\n a.hook = b.wait", "a = A(lambda: b.wait())\n b = B(a)"])

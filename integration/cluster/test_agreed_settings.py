@@ -54,6 +54,7 @@ MAY_DIFFER = {
         archive.s3: sse sse_kms_key_id requester_pays
         archive.s3.credentials: access_key_id secret_access_key session_token
         registry: backend timeout_s
+        registry.gossip: transport seeds
         registry.redis: url username password ca_file
         registry.etcd: endpoints username password ca_file certificate_file key_file
         log.etcd: endpoints username password ca_file certificate_file key_file maintain

@@ -1,6 +1,6 @@
 """Runs that earlier commits have recorded and accepted, and a way to see whether a folder has changed.
 
-Each archive in runs/ is named after the commit that wrote it, and never changes. It has the result of
+Each archive in recorded/ is named after the commit that wrote it, and never changes. It has the result of
 `tracegen run --backend sim` and `checker verify` for the scenario.toml in it, without the large report.html.
 """
 
@@ -23,7 +23,7 @@ COMMITS: Final = tuple(DIGESTS)
 
 def unpack(commit: str, run: Path) -> Path:
     """Unpack the run of a commit into the folder `run`, and return that folder."""
-    file = Path(__file__).with_name("runs") / f"{commit}.tar.xz"
+    file = Path(__file__).with_name("recorded") / f"{commit}.tar.xz"
     assert hashlib.sha256(file.read_bytes()).hexdigest() == DIGESTS[commit], f"{file} has changed"
     with tarfile.open(file) as archive:
         archive.extractall(run, filter="data")
