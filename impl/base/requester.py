@@ -81,6 +81,12 @@ class Arrival(msgspec.Struct):
 ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)
 
 
+def is_for_client() -> bool:
+    """Return whether a client is waiting for the current work, as opposed to a background job."""
+    arrival = ARRIVAL.get()
+    return arrival is not None and bool(arrival.at_ms)
+
+
 def current_read() -> Arrival | None:
     """Return the current request's `Arrival` if it is an unanswered GET or HEAD, and otherwise None."""
     arrival = ARRIVAL.get()

@@ -140,8 +140,8 @@ class ShippingSettings(Section, frozen=True):
 
     The default matches S3, which rejects signatures after 15 minutes.
     """
-    ship_concurrency: Annotated[int, Range(1, 256)] = 8
-    """The number of objects that a node uploads to an origin concurrently."""
+    ship_concurrency: Annotated[int, Range(1, 256)] = 64
+    """The largest number of objects that a node ships to an origin at once. Below it, the number adapts to the link."""
     quarantine_retry_s: Seconds = 600.0
     """The interval between retries of a quarantined object: one that the origin refuses while it accepts others."""
 

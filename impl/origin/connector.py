@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from impl.base.environment import Clock, Random, RealClock, RealRandom
 from impl.base.errors import OriginUnavailable
@@ -19,6 +20,9 @@ from impl.origin.client.transport import Transport, TransportError
 from impl.origin.configured import configured_key, default_origin
 from impl.origin.definition import AccessKey, Origin
 from impl.origin.environment import OriginEnvironment, origin_environment
+
+USUAL_READ_TIMEOUT_S: Final = 30.0
+"""The default of `--read-timeout`, which `OriginLimits.attempt_s` allows for."""
 
 
 class Connector:
@@ -80,9 +84,8 @@ class Connector:
             from impl.origin.bucket.s3 import S3Bucket  # lazy import: botocore is slow, and a node may have no origin
 
             backend = S3Bucket(origin, connect)
-        if rates := [rate for rate in (origin.upload_bytes_per_s, origin.download_bytes_per_s) if rate]:
-            capped_s = limits.in_flight_max * limits.part_bytes / min(rates)
-            limits = dataclasses.replace(limits, attempt_s=limits.attempt_s + capped_s)
+        if origin.read_timeout_s > USUAL_READ_TIMEOUT_S:
+            limits = dataclasses.replace(limits, attempt_s=max(limits.attempt_s, 2 * origin.read_timeout_s))
         return RemoteBucket(backend, link, limits, self._clock, self._random)
 
     async def close(self) -> None:

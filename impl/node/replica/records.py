@@ -50,14 +50,15 @@ class OriginRecords:
         self._peers = context.peers
         self._timing = context.timing
 
-    async def ask(self, path: str, node: str) -> None:
+    async def ask(self, path: str, node: str) -> int:
         """Copy to this node what `node` has recorded about the shipping of a path.
 
-        Do nothing if it does not respond.
+        Returns the generation of that node's head, or 0 if it has none or does not respond.
         """
         response = await self._peers.ask(node, Read(path, next(self._reads)), self._timing.step_s)
         if isinstance(response, State):
             take_over(self._registers, path, self._locate(path)[0], (response,))
+        return response.head.generation if isinstance(response, State) and response.head else 0
 
     async def is_finalized(self, path: str, generation: int) -> bool:
         """Return whether any responding replica has recorded this generation, or a newer one, as finalized.

@@ -68,7 +68,7 @@ def write_back(
     records = OriginRecords(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
     return WriteBackScheduler(
         context_of(advanced, topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
-        Mock(find=AsyncMock()),
+        Mock(find=AsyncMock(), latest=lambda path: None),
         doubles,
         doubles,
         records,

@@ -6,7 +6,9 @@ Whatever later attempts return, only a success is conclusive.
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass
 from typing import Final, TypeVar
@@ -23,6 +25,7 @@ from impl.base.errors import (
     WithoutTracebacks,
 )
 from impl.origin.bucket.interface import Guard
+from impl.origin.client.admission import watching_progress
 from impl.origin.client.link import OriginLink
 
 WRITES: Final = frozenset({"put_object", "delete_object", "complete_upload"})
@@ -41,7 +44,8 @@ class OriginLimits:
         in_flight_max: The maximum number of concurrent requests.
         waiting_max: The maximum number of requests that wait for their turn.
         attempts_max: The maximum number of attempts of one request.
-        attempt_s: The timeout of each attempt.
+        attempt_s: The time for which an attempt may neither send nor receive a piece of a body.
+        write_s: The deadline of an attempt of one of the WRITES, which may not take effect arbitrarily late.
         backoff_s: The average wait before the first retry.
         backoff_max_s: The longest wait before any retry.
         retry_budget: The capacity of the token bucket from which each retry takes a token.
@@ -49,10 +53,11 @@ class OriginLimits:
     """
 
     part_bytes: int = 8 * 1024 * 1024
-    in_flight_max: int = 16
+    in_flight_max: int = 96
     waiting_max: int = 256
     attempts_max: int = 4
     attempt_s: float = 60.0
+    write_s: float = 450.0
     backoff_s: float = 0.1
     backoff_max_s: float = 5.0
     retry_budget: int = 50
@@ -188,13 +193,23 @@ class RetriedRequests:
             link.waiting -= 1
 
     async def _once(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
+        limits, loop = self._limits, asyncio.get_running_loop()
+        latest_s = loop.time() + limits.write_s if operation in WRITES else math.inf
+
+        def extend() -> None:
+            with suppress(RuntimeError):  # The attempt has ended, and its response is still being read.
+                deadline.reschedule(min(loop.time() + limits.attempt_s, latest_s))
+
         try:
-            async with asyncio.timeout(self._limits.attempt_s):
-                response = await request()
+            async with asyncio.timeout(limits.attempt_s) as deadline:
+                with watching_progress(extend):
+                    response = await request()
         except TimeoutError:
-            self._link.breaker.unanswered(self._clock.monotonic_s() - self._limits.attempt_s)
             kind = OriginOutcomeUnknown if operation in WRITES else OriginUnavailable
-            self._link.note_error(error := kind(f"no answer to {operation} within {self._limits.attempt_s:g} s"))
+            if deadline.when() == latest_s:
+                raise kind(f"{operation} has not ended within {limits.write_s:g} s; the link is too slow") from None
+            self._link.breaker.unanswered(self._clock.monotonic_s() - limits.attempt_s)
+            self._link.note_error(error := kind(f"no answer to {operation} within {limits.attempt_s:g} s"))
             raise error from None
         except NegativeResponse as negative:
             if not isinstance(negative, OriginThrottled):

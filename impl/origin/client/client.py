@@ -96,9 +96,11 @@ class OriginClient:
 
     async def _send_admitted(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
         with self.link.request(request.operation or request.method, shows_absence=request.method != "HEAD"):
-            response = OriginResponse(
-                request, await self._exchange(request), self.link, self.origin.download_bytes_per_s
-            )
+            sent_s = asyncio.get_running_loop().time()
+            exchanged = await self._exchange(request)
+            response = OriginResponse(request, exchanged, self.link, self.origin.download_bytes_per_s, sent_s)
+            if response.status < 300 and request.method == "PUT" and isinstance(request.body, bytes):
+                self.link.uploads.measured(len(request.body), asyncio.get_running_loop().time() - sent_s)
             self.link.traffic.fetches += response.status < 500 and self._is_fetch(request)
             if response.status < 300 and request.key and not request.query and request.method != "DELETE":
                 self.link.last_allowed = self.origin, request.key
@@ -166,6 +168,7 @@ class OriginClient:
                 for burst in bursts(piece, self.origin.upload_bytes_per_s):
                     await self._before_sending(burst)
                     yield burst
+                    self.link.uploads.moved()
         except AmberioError as error:
             errors.append(error)
             raise

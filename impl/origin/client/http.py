@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -27,6 +28,8 @@ KEEP_ALIVE_S: Final = 4.0
 A write that is sent just as the server closes its connection has an unknown outcome.
 """
 BUFFER_BYTES: Final = 256 * 1024
+UNSENT_BYTES_MAX: Final = 128 * 1024
+"""The limit on the bytes that wait in a socket. It does not limit those in flight, so a distant link stays full."""
 KEY_FILES_EVERY_S: Final = 1.0
 """The interval at which requests check whether a file with AWS credentials has changed."""
 _KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_CONFIG_FILE": "~/.aws/config"}
@@ -102,7 +105,9 @@ class HttpTransport:
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 # no limit of its own: requests of clients and fetches are bounded where they begin
-                connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=KEEP_ALIVE_S, ssl=self._tls),
+                connector=aiohttp.TCPConnector(
+                    limit=0, keepalive_timeout=KEEP_ALIVE_S, ssl=self._tls, socket_factory=_socket_for
+                ),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 headers={"User-Agent": "amberio"},
                 skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
@@ -143,6 +148,14 @@ class _ClosingAfterRefusal(aiohttp.ClientResponse):
         if protocol is not None and self.status >= 400 and self.method in ("PUT", "POST"):
             self.content.on_eof(protocol.close)
         return self
+
+
+def _socket_for(address: aiohttp.AddrInfoType) -> socket.socket:
+    """Return a socket that takes bytes only about as fast as the link does, so that a write shows real progress."""
+    opened = socket.socket(*address[:3])
+    with suppress(AttributeError, OSError):  # Not every system has the option.
+        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX)
+    return opened
 
 
 async def _without_retry(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:

@@ -1,4 +1,4 @@
-"""The state that a node's requests to one origin share: health, circuit breaker, bandwidth caps and counters."""
+"""The state that a node's requests to one origin share: health, circuit breaker, limits and counters."""
 
 import asyncio
 import math
@@ -17,6 +17,7 @@ from impl.base.environment import Clock
 from impl.base.errors import NotAtOrigin, ObjectRefused, OriginError, OriginRefused, OriginUnavailable
 from impl.base.metrics import Distribution
 from impl.base.requester import if_missed
+from impl.origin.client.admission import TransferLimit
 from impl.origin.client.cursors import Cursors
 from impl.origin.definition import Origin
 
@@ -194,6 +195,7 @@ class OriginLink(Collector):
         self.name = name
         self.traffic = Traffic()
         self.up, self.down = Bandwidth(clock), Bandwidth(clock)
+        self.uploads, self.downloads = TransferLimit(clock), TransferLimit(clock)
         self.breaker = Breaker(clock)
         self.cursors = Cursors(clock)
         self.outcomes = Counter[tuple[str, str]]()

@@ -125,9 +125,13 @@ class OriginResponse:
     """An origin's response whose headers have arrived, and whose body may still have to be read.
 
     The names of `headers` are in lower case. `bytes_per_s` limits the rate at which the body is read; 0 is unlimited.
+    `sent_s` is the event loop's time at which the request began.
     """
 
-    def __init__(self, request: OriginRequest, response: HttpResponse, link: OriginLink, bytes_per_s: int) -> None:
+    def __init__(
+        self, request: OriginRequest, response: HttpResponse, link: OriginLink, bytes_per_s: int, sent_s: float = 0.0
+    ) -> None:
+        self._sent_s = sent_s
         self._link = link
         self._bytes_per_s = bytes_per_s
         self._request = request
@@ -162,7 +166,7 @@ class OriginResponse:
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         """Yield the body in pieces. Raises OriginUnavailable if it breaks off, or exceeds its Content-Range."""
-        link = self._link
+        link, size_bytes = self._link, 0
         is_object = self._request.is_read and self._request.key is not None and self.status < 300
         bytes_per_s = self._bytes_per_s if self._request.is_read else 0
         left_bytes = len(self.extent()[0]) if self.status == 206 and self._request.method == "GET" else None
@@ -171,11 +175,16 @@ class OriginResponse:
                 if left_bytes is not None and (left_bytes := left_bytes - len(piece)) < 0:
                     break
                 link.traffic.fetched_bytes += len(piece) if is_object else 0
+                size_bytes += len(piece)
+                link.breaker.answered()  # On a full link, a new request may wait long for its first byte.
                 for burst in bursts(piece, bytes_per_s):
                     await link.down.spend(len(burst), bytes_per_s)
+                    link.downloads.moved()
                     yield burst
             if left_bytes:
                 raise TransportError("a body does not have the size of its Content-Range", was_sent=True)
+            if is_object:
+                link.downloads.measured(size_bytes, asyncio.get_running_loop().time() - self._sent_s)
         except TransportError as error:
             link.note_error(failure := failure_of(self._request, "the origin does not answer", str(error)))
             raise copy(failure) from None  # The original would form a cycle with this frame.

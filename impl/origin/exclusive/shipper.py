@@ -136,7 +136,7 @@ class Shipper:
         self._peers = context.peers
         self._reader = reader
         self.stager = stager
-        self.running = RunningShipments(context)
+        self.running = RunningShipments(context, resolver)
         self.order = ShipmentOrder(self, resolver, assigner, reader, flush_all)
         self.records = RecordStore(self._site, reader, stager, context.clock)
         self._awaited_by_clients: set[str] = set()
@@ -342,13 +342,15 @@ class Shipper:
             if probed.head.size_bytes and tier.may_be_directory(path):
                 raise ObjectRefused("a key that ends with '/' may be a directory there, without a body; rename it")
             upload = await self._upload_of(tier, path, probed.head, upload)
-            if _is_staged(tier, path, probed.head) and not (upload and upload.is_whole):
+            if (upload or _is_staged(tier, path, probed.head)) and not (upload and upload.is_whole):
                 upload = await self._stage(tier, path, probed.head, upload)
                 # keep the head while it has time left: a path that is written often would never be shipped otherwise
                 known = read if self._left_s(read.began_s) > self._settings.request_lifetime_s / 4 else None
                 continue
             try:
-                return await self._send(tier, path, probed, upload, link)
+                async with tier.sending(0 if upload else _put_bytes(path, probed.head)):
+                    if fresh := await self._still_due(path, probed):
+                        return await self._send(tier, path, fresh, upload, link)
             except UploadLost:
                 upload = None
             except ObjectAltered as error:
@@ -363,6 +365,17 @@ class Shipper:
                     raise
                 is_in_doubt = True
         raise OriginUnavailable(f"{path!r} keeps changing in the origin; try again")
+
+    async def _still_due(self, path: str, probed: ProbeResult) -> ProbeResult | None:
+        """Return a probe that is recent enough to send its head now, or None if the shipment must begin again.
+
+        A shipment may have waited long for the link. The wait must not use up its deadline.
+        """
+        if self._left_s(probed.began_s) > self._settings.request_lifetime_s / 4:
+            return probed
+        known = await self._known(path)
+        again = await self._probe(path, known, known.head) if known.head == probed.head and known.head else None
+        return again if again and again.seen == probed.seen else None
 
     async def _prepare(self, path: str, head: Head, may_send: bool) -> str:
         """Send the versions or the body that must precede a head. Return the `Record.link` for its record, or ""."""
@@ -611,6 +624,12 @@ class Shipper:
 def is_removal(head: Head) -> bool:
     """Return whether shipping a head deletes an object or a version, or hides it behind a delete marker."""
     return head.deleted or attribute(head.attributes, ENTRY).endswith("marker")
+
+
+def _put_bytes(path: str, head: Head) -> int:
+    """Return about how many bytes of its body a shipment without staged parts sends."""
+    is_sent = not head.deleted and not (is_version(path) and records.is_separate(head.stored_bytes))
+    return head.stored_bytes if is_sent else 0
 
 
 def _is_staged(tier: OriginTier, path: str, head: Head) -> bool:

@@ -4,7 +4,7 @@ A node starts and serves without its origin. Writes wait on disk, and only bodie
 probes the origin at the start until that responds, and again after a failure.
 """
 
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -30,6 +30,7 @@ from impl.base.model import (
     version_id_of,
     version_path,
 )
+from impl.base.requester import is_for_client
 from impl.config.tiers import KEY_BYTES_MAX, Mode, ShippingSettings, mode_by_rules
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
@@ -95,6 +96,15 @@ class OriginTier:
     def trouble(self) -> str | None:
         """The reason why nothing can be shipped to the origin, or None if no problem is known."""
         return self.fence.refusal or self.fence.read_failure or self.monitor.link.traffic.trouble
+
+    def sending(self, size_bytes: int) -> AbstractAsyncContextManager[None]:
+        """Return a context that waits until the link has room for an upload, and within which to send it.
+
+        Do not nest such contexts, or wait within one for another task that needs one.
+        """
+        if self.is_directory or not size_bytes:
+            return nullcontext()
+        return self.monitor.link.uploads.admitted(size_bytes, is_background=not is_for_client())
 
     def list_lifetime_s(self, settings: ShippingSettings) -> float:
         """Return the seconds for which a node must keep an object's register after it has shipped the object here.

@@ -345,13 +345,15 @@ class Tiering(Job):
             tier.fence.trace.use_lease(AcknowledgeWrite, needed_s)
 
     async def _until_done(self, path: str, shipping: asyncio.Task[object]) -> None:
-        """Wait for a shipment and raise its error, or raise TimeoutError after THROUGH_S without sending parts.
+        """Wait for a shipment and raise its error, or raise TimeoutError after THROUGH_S without progress.
 
         The shipment continues if its client disconnects or times out.
         """
         async with asyncio.timeout(THROUGH_S) as deadline:
             while not shipping.done():
-                if path in map(object_of, self._shipper.staging):
+                tier = self.resolver.latest(path)
+                is_moving = tier is not None and tier.monitor.link.uploads.is_sending_bulk
+                if is_moving or path in map(object_of, self._shipper.staging):
                     deadline.reschedule(asyncio.get_running_loop().time() + THROUGH_S)
                 await asyncio.wait([shipping], timeout=HEARTBEAT_S)
         shipping.result()

@@ -3,7 +3,7 @@
 The registers themselves are the queue, so it is as durable as they are, and every replica of a slot has it. The first
 live node of the slot's replica set ships. If two nodes both believe they are the first, both may ship (`shipper.py`).
 The other replicas wait for its report, then ask it for one, then check the origin for what is still unreported, and
-finally ship it themselves. Spec: Finalize, Invalidate.
+finally ship it themselves, unless it is still making progress. Spec: Finalize, Invalidate.
 
 Each origin has a scheduler of its own (`lanes.py`), which skips the registers of the others.
 """
@@ -34,6 +34,7 @@ LEFT_S: Final = 10.0
 """The time for which a replica waits after asking the responsible node, before it probes the origin itself."""
 UNCHOSEN_S: Final = 5.0
 """The time for which an accepted but unchosen head is left to its writer, which a full round would interrupt."""
+CONCURRENCY_MIN: Final = 8
 PAUSE_FIRST_S: Final = 0.1
 PAUSE_MOST_S: Final = 5.0
 AGAIN_FIRST_S: Final = 0.5
@@ -51,18 +52,6 @@ class _Again(NamedTuple):
 
     at_s: float
     wait_s: float
-
-
-class CountingSemaphore(asyncio.Semaphore):
-    """A semaphore that knows how many of its permits are taken."""
-
-    def __init__(self, count: int) -> None:
-        super().__init__(count)
-        self._count = count
-
-    @property
-    def taken(self) -> int:
-        return self._count - self._value
 
 
 class WriteBackScheduler:
@@ -84,7 +73,7 @@ class WriteBackScheduler:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
-        self._settings = settings = context.settings.shipping
+        self._settings = context.settings.shipping
         self._store = context.store
         self._shipper = shipper
         self._refusals = refusals
@@ -93,7 +82,6 @@ class WriteBackScheduler:
         self._liveness = context.liveness
         self._clock = context.clock
         self._records = records
-        self._limit = CountingSemaphore(settings.ship_concurrency)
         self._shipping: dict[str, asyncio.Task[None]] = {}
         self._again: dict[str, _Again] = {}
         self._waits_since_s: dict[str, float] = {}
@@ -150,9 +138,9 @@ class WriteBackScheduler:
                 waiting.add(row.path)
                 if not self._is_due(row):
                     continue
-                await self._limit.acquire()
+                while len(self._shipping) >= self._concurrency(row.path):
+                    await asyncio.wait(self._shipping.values(), return_when=asyncio.FIRST_COMPLETED)
                 if self._clock.monotonic_s() < self._paused_until_s:
-                    self._limit.release()
                     return
                 self._begin(row.path, self._is_ours(row))
             if len(page) < self._advanced.job_page_rows:
@@ -172,7 +160,7 @@ class WriteBackScheduler:
     @property
     def ships(self) -> int:
         """The number of shipments that this scheduler has in progress."""
-        return self._limit.taken
+        return len(self._shipping)
 
     async def until_more(self) -> None:
         """Wait until there may be something to ship and any pause for the origin is over."""
@@ -184,6 +172,11 @@ class WriteBackScheduler:
         pause_s = self._paused_until_s - self._clock.monotonic_s()
         if pause_s > 0:
             await self._clock.sleep(pause_s)
+
+    def _concurrency(self, path: str) -> int:
+        """Return how many shipments may run. They are twice the link's limit, because each first probes the origin."""
+        limit = tier.monitor.link.uploads.limit if (tier := self._resolver.latest(path)) else 1
+        return min(max(2 * limit, CONCURRENCY_MIN), self._settings.ship_concurrency)
 
     def _is_ours(self, row: Unshipped) -> bool:
         return self._liveness.first_live(self._locate(row.path)[1].nodes) == self._node_id
@@ -214,7 +207,6 @@ class WriteBackScheduler:
 
     def _ended(self, path: str, task: asyncio.Task[None]) -> None:
         del self._shipping[path]
-        self._limit.release()
 
     async def _ask(self, path: str) -> None:
         """Ask the responsible node whether it has shipped a path, because its report may have been lost."""
@@ -233,6 +225,9 @@ class WriteBackScheduler:
                 return
             if 0 < generation <= register.archived:
                 return  # it was shipped while the queue was read
+            if await self._is_under_way(path, register, is_ours):
+                self._waits_since_s[path] = self._clock.monotonic_s()
+                return
             # the node that should ship may not have this head, if it was down when it was written
             shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left, trusts_record=True)
             if shipped is not None and shipped.generation < generation:
@@ -254,6 +249,16 @@ class WriteBackScheduler:
                 self._waits_since_s[path] = self._clock.monotonic_s()
             if shipped is None and len(self._left) < self._advanced.shipment_timers_max:
                 self._left.add(path)
+
+    async def _is_under_way(self, path: str, register: Register, is_ours: bool) -> bool:
+        """Return whether to leave a path to another node: the one that is responsible, or that serves its client."""
+        tier = self._resolver.latest(path)
+        if tier is None or tier.is_directory or (is_ours and tier.mode_of(path) != "write_through"):
+            return False
+        responsible = None if is_ours else self._liveness.first_live(self._locate(path)[1].nodes)
+        if not await self._shipper.running.is_left_to_another(path, tier.id, responsible):
+            return False
+        return responsible is None or await self._records.ask(path, responsible) >= register.generation
 
     async def _has_origin_in_lane(self, path: str, register: Register) -> bool:
         """Return whether a register has an origin, and this scheduler is the one for it. Raises NoQuorum.
@@ -335,8 +340,9 @@ class WriteBackScheduler:
                         self._confirmed_since[path] = archived, now_s
                 elif now_s - since[1] >= self._settings.request_lifetime_s:
                     due.append((path, archived, now_s - since[1]))
-            for first in range(0, len(due), self._settings.ship_concurrency):
-                await self._finalize_all(due[first : first + self._settings.ship_concurrency])
+            batch = min(CONCURRENCY_MIN, self._settings.ship_concurrency)
+            for first in range(0, len(due), batch):
+                await self._finalize_all(due[first : first + batch])
             if len(page) < self._advanced.job_page_rows:
                 break
             after = page[-1][0]

@@ -465,7 +465,14 @@ class ListBacklog(_Call, frozen=True):
 
 
 class ListShipments(_Call, frozen=True):
-    """A call for a node's running shipments. The response maps each path to the generation that is being shipped."""
+    """A call for a node's running shipments. The response is `Shipments`."""
+
+
+class Shipments(msgspec.Struct, frozen=True):
+    """The generation of each path that a node is shipping, and the ids of the origins to which it makes progress."""
+
+    generations: dict[str, int]
+    moving: tuple[str, ...]
 
 
 class PollPin(_Call, frozen=True):

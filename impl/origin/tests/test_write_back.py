@@ -11,7 +11,7 @@ from impl.base.model import Unshipped
 from impl.config.limits import AdvancedSettings
 from impl.config.tiers import ArchiveSettings
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
-from impl.origin.exclusive.write_back import CountingSemaphore
+from impl.origin.exclusive.write_back import CONCURRENCY_MIN
 from impl.protocol.tiering import on_confirm, on_finalize
 from impl.storage.store import Store
 from impl.storage.tests.rig import accepting
@@ -136,7 +136,7 @@ def test_a_path_that_cannot_be_finalized_does_not_block_other_paths(tmp_path: Pa
 @pytest.mark.parametrize("error", [OriginUnavailable("no answer"), OriginThrottled("slow down")])
 def test_a_finalization_pass_stops_when_the_origin_is_failing(tmp_path: Path, error: AmberioError) -> None:
     async def scenario(store: Store) -> None:
-        concurrent = ["a" * (1 + number) for number in range(ArchiveSettings().ship_concurrency)]
+        concurrent = ["a" * (1 + number) for number in range(CONCURRENCY_MIN)]
         await ship_now(store, *concurrent, "b", "c")
         here = Finalizer(store, {"a": error})
         finalizer = write_back(store, here, here)
@@ -162,21 +162,3 @@ def test_all_paths_are_finalized_with_a_bounded_number_of_timers(tmp_path: Path)
         assert here.probed == [*"abcde"]
 
     run(tmp_path, scenario)
-
-
-def test_a_permit_is_in_use_from_when_it_is_taken_until_it_is_given_back() -> None:
-    async def scenario() -> None:
-        permits = CountingSemaphore(2)
-        assert permits.taken == 0
-        async with permits:
-            await permits.acquire()
-            waiting = asyncio.create_task(permits.acquire())
-            await asyncio.sleep(0)
-            assert permits.taken == 2, "a waiter holds no permit"
-            permits.release()
-            await waiting
-            assert permits.taken == 2
-            permits.release()
-        assert permits.taken == 0
-
-    asyncio.run(scenario())

@@ -32,14 +32,17 @@ from impl.origin.bucket.interface import ObjectLabel, OriginCondition, UploadedP
 from impl.origin.exclusive.fetcher import Fetcher, body_of
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.staging.records import PART_BYTES_MIN, Part, StagedUpload, StagingRecords, equal_parts
-from impl.origin.exclusive.staging.window import PARTS_IN_FLIGHT_MAX, PartWindow
+from impl.origin.exclusive.staging.window import PartWindow
 from impl.origin.exclusive.tier import OriginTier
 from impl.protocol import events
+from impl.protocol.lineage import COMPLETE, own_operations
 from impl.protocol.tiering import write_of
 from impl.protocol.versions import position_in, position_of
 
 MEMORY_BYTES: Final = 128 * 1024 * 1024
 """The memory for all parts that a node is sending. If it is used up, each shipment still sends one part at a time."""
+PUT_S_MAX: Final = 120.0
+"""The expected time of a PUT beyond which its body is staged. It is about a quarter of the default deadline."""
 HEARTBEAT_S: Final = 1.0
 HEARTBEATS_MISSED_MAX: Final = 4
 """The number of missed heartbeats after which another node takes an upload over. At worst, parts are sent twice."""
@@ -104,8 +107,7 @@ class Stager:
             upload = await self._after_other_sender(begun)
             if upload is None or upload.is_whole:
                 return upload
-            # a slow link may be why it was interrupted, so begin with one part
-            return await self._fill(upload, partial(self._send_part, tier, upload, head), width=1)
+            return await self._fill(tier, upload, head)
         plan = StagedUpload(
             path=path,
             origin=tier.id,
@@ -117,7 +119,7 @@ class Stager:
             parts=_parts_of(tier, head),
         )
         upload = await self._begin(tier, plan, head)
-        return upload and await self._fill(upload, partial(self._send_part, tier, upload, head))
+        return upload and await self._fill(tier, upload, head)
 
     async def _begin(self, tier: OriginTier, plan: StagedUpload, head: Head) -> StagedUpload | None:
         """Create and record an upload. Returns None if its write has one already."""
@@ -207,11 +209,9 @@ class Stager:
             upload, missed = now, missed + 1 if now == upload else 0
         return upload
 
-    async def _fill(
-        self, upload: StagedUpload, send: SendPart, width: int = PARTS_IN_FLIGHT_MAX
-    ) -> StagedUpload | None:
+    async def _fill(self, tier: OriginTier, upload: StagedUpload, head: Head) -> StagedUpload | None:
         """Send the missing parts and record the progress. Return the upload, or None if the origin has lost it."""
-        window = PartWindow(width)
+        window, send = PartWindow(tier.monitor.link.uploads), partial(self._send_part, tier, upload, head)
         sending = asyncio.get_running_loop().create_task(self._send_missing(upload, send, window))
         is_over = is_saved = False
         try:
@@ -254,7 +254,8 @@ class Stager:
     ) -> UploadedPart:
         with WithoutTracebacks():
             body = await self.read(upload.path, head, span)
-            return await tier.origin_bucket.upload_part(_key_of(tier, upload), upload.id, number, body)
+            async with tier.sending(len(body)):
+                return await tier.origin_bucket.upload_part(_key_of(tier, upload), upload.id, number, body)
 
     async def read(self, path: str, head: Head, span: range) -> bytes:
         """Return a range of the bytes that are shipped for a head: its stored body, followed by any envelope.
@@ -292,8 +293,13 @@ class UploadLost(OriginChanged):
 
 
 def needs_staging(tier: OriginTier, head: Head) -> bool:
-    """Return whether a head's body is too large for a single PUT, and so is shipped as a multipart upload."""
-    return labels.object_bytes(head) > tier.origin_bucket.part_bytes(0)
+    """Return whether a head's body is too large for a single PUT, and so is shipped as a multipart upload.
+
+    A PUT has a deadline, and the parts of an upload have none. So the result also depends on the link's speed.
+    """
+    size_bytes = labels.object_bytes(head)
+    is_too_slow = COMPLETE in own_operations(head) and tier.monitor.link.uploads.expected_s(size_bytes) > PUT_S_MAX
+    return is_too_slow or size_bytes > tier.origin_bucket.part_bytes(0)
 
 
 def _key_of(tier: OriginTier, upload: StagedUpload) -> str:

@@ -7,21 +7,22 @@ from typing import Final
 
 from impl.base.budget import Loan
 from impl.origin.bucket.interface import UploadedPart
+from impl.origin.client.admission import TransferLimit
 
-PARTS_IN_FLIGHT_MAX: Final = 4
+WIDTH_MIN: Final = 4
 
 
 class PartWindow:
-    """The concurrent part requests of one multipart upload, of which at most `width` run at a time.
+    """The parts of one multipart upload that are read into memory, and are being sent or wait for the link.
 
-    Each success raises the width by one, up to PARTS_IN_FLIGHT_MAX. The attribute `sent` collects the uploaded parts,
-    and `failure` holds the first error, or None.
+    The window is one part wider than the link's limit, so that the next part is ready. The attribute `sent` collects
+    the uploaded parts, and `failure` holds the first error, or None.
     """
 
-    def __init__(self, width: int = PARTS_IN_FLIGHT_MAX) -> None:
+    def __init__(self, uploads: TransferLimit) -> None:
         self.sent: list[UploadedPart] = []
         self.failure: BaseException | None = None
-        self._width = width
+        self._uploads = uploads
         self._sending: list[asyncio.Task[UploadedPart]] = []
 
     async def reserve(self, loan: Loan, size_bytes: int) -> bool:
@@ -30,7 +31,7 @@ class PartWindow:
         Returns whether the memory was taken. The result is false if this upload has no part in flight and other uploads
         hold the budget.
         """
-        while len(self._sending) >= self._width or not loan.take_now(size_bytes):
+        while len(self._sending) >= max(self._uploads.limit + 1, WIDTH_MIN) or not loan.take_now(size_bytes):
             if not self._sending:
                 return False
             await asyncio.wait(self._sending, return_when=asyncio.FIRST_COMPLETED)
@@ -61,4 +62,3 @@ class PartWindow:
             self.failure = self.failure or error
         else:
             self.sent.append(task.result())
-            self._width = min(self._width + 1, PARTS_IN_FLIGHT_MAX)

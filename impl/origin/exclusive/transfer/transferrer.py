@@ -167,7 +167,9 @@ class Transferrer:
         the queue of one path, or it would overflow that queue again in every pass.
         """
         settings, failed = self._context.settings, {}
-        concurrency = min(settings.shipping.ship_concurrency, settings.advanced.path_queue_max)
+        concurrency = min(
+            settings.shipping.ship_concurrency, settings.advanced.job_concurrency, settings.advanced.path_queue_max
+        )
         for first in range(0, len(paths), concurrency):
             batch = paths[first : first + concurrency]
             for path, error in zip(batch, await asyncio.gather(*map(work, batch), return_exceptions=True), strict=True):

@@ -99,8 +99,10 @@ class RecordStore:
             if attempt and await tier.find(tier.body_key(path, head)):  # another node has completed the upload
                 return
             if not needs_staging(tier, head):
-                body = await self._stager.read(path, head, range(head.stored_bytes))
-                await tier.origin_bucket.put(tier.body_key(path, head), body, metadata=labels.body_label(head).metadata)
+                key, metadata = tier.body_key(path, head), labels.body_label(head).metadata
+                async with tier.sending(head.stored_bytes):
+                    body = await self._stager.read(path, head, range(head.stored_bytes))
+                    await tier.origin_bucket.put(key, body, metadata=metadata)
                 return
             if upload := await self._stager.stage(tier, path, head, await self._stager.find(tier, path, head)):
                 with suppress(UploadLost):
