@@ -15,6 +15,7 @@ from typing import Literal, Protocol, runtime_checkable
 
 import msgspec
 
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.errors import HitByAnotherFault
 
 Link = tuple[str, str]
@@ -115,6 +116,7 @@ class RouteFaults:
     - `deny`: the origin responds that the access key is revoked or has expired, or that the bucket is missing.
     - `malform`: the response to a read lacks fields, has impossible sizes, or never ends.
     - `alter`: a PutObject is confirmed with the ETag of other bytes, and its own bytes are not stored.
+    - `link`: requests and responses cross this link. Routes that have the same link share its bandwidth.
     """
 
     outage: Outage | None = None
@@ -131,6 +133,7 @@ class RouteFaults:
     deny: float = 0.0
     malform: float = 0.0
     alter: float = 0.0
+    link: SharedLink | None = None
 
     def refuses(self, key: str) -> bool:
         """Return whether this key is among the share of keys (`refuse`) to which the origin denies access.

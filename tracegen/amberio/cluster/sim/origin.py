@@ -31,6 +31,7 @@ from tracegen.amberio.cluster.sim.event_queue import SimQueue
 from tracegen.amberio.cluster.sim.fake_bucket import BucketFailure, FakeBucket, generation_of, sha256_of
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import ExistingObject, OriginChange, OriginEntry, OriginRoute, Outage, ProbeResult
 
 LATENCY_S: Final = (0.005, 0.05)
@@ -174,6 +175,11 @@ class SimBucket:
         while self._displaced:
             self.fake_bucket.swap(*self._displaced.popitem())
 
+    def share(self, link: SharedLink | None) -> None:
+        """Lead the routes of all nodes over one limited link, or over none."""
+        for way in self._ways.values():
+            way.faults.link = link
+
     def has_route(self, node: str) -> bool:
         """Return whether this client has a route with faults of its own."""
         return node in self._ways
@@ -298,10 +304,11 @@ class SimBucket:
 
     def _slow_s_of_way(self, name: str, *, is_response: bool = False) -> float:
         way = self._ways.get(name)
+        one_way_s = way.faults.link.round_trip_s / 2 if way and way.faults.link else 0.0
         if way is None or not way.faults.slow_s or way.faults.slows_responses != is_response:
-            return 0.0
+            return one_way_s
         way.done["slow"] += 1
-        return way.faults.slow_s + self._draw.uniform(0, way.faults.slow_jitter_s)
+        return one_way_s + way.faults.slow_s + self._draw.uniform(0, way.faults.slow_jitter_s)
 
     def _draw_fate_of_way(self, asked: "_Asked") -> "_Fate | None":
         """Draw the effect that the faults of the sender's own route have on a request. Return None for no effect."""

@@ -35,6 +35,7 @@ from tracegen.amberio.cluster.sim.fake_bucket import BucketFailure, FakeBucket
 from tracegen.amberio.cluster.sim.origin import BYTES_PER_S, LATENCY_S, BucketRequest, SimBucket
 from tracegen.backends.origin_flaws import FLAWS, ListStyle, StoreRequest
 from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding
+from tracegen.core.bandwidth import PIECE_BYTES, Channel
 from tracegen.core.cluster import OriginRoute, Response
 
 _ON_OBJECTS: Final = {
@@ -48,6 +49,8 @@ _ON_UPLOADS: Final = {"GET": "list_parts", "PUT": "upload_part", "DELETE": "abor
 _ON_BUCKETS: Final = {"GET": "list_objects", "HEAD": "head_bucket", "POST": "delete_object"}
 DEFAULT_ENDPOINT: Final = "https://simulated"
 """The endpoint of the default origin."""
+HEAD_BYTES: Final = 500
+"""The bandwidth that the line and the headers of a request or a response take on a limited link."""
 _META: Final = "x-amz-meta-"
 
 
@@ -94,14 +97,17 @@ class SimTransport:
             return contextvars.Context().run(asyncio.ensure_future, self.serve(request, body))
 
         try:
-            body = request.body if isinstance(request.body, bytes) else b"".join([each async for each in request.body])
+            body = await _upload(request, route)
             key = _key_in(request.url)
             operation = (_ON_UPLOADS if "uploadId=" in request.url else _ON_OBJECTS if key else _ON_BUCKETS)[
                 request.method
             ]
-            sent = BucketRequest(operation, arrive, "" if operation == "abort_upload" else key, len(body))
+            unsent_bytes = 0 if route.faults.link else len(body)
+            sent = BucketRequest(operation, arrive, "" if operation == "abort_upload" else key, unsent_bytes)
             async with asyncio.timeout(request.response_timeout_s):
                 reply = await self._bucket.send(self._node, sent)
+                if link := route.faults.link:
+                    await link.down.carry(HEAD_BYTES)
         except (AmberioError, TimeoutError) as error:
             raise TransportError(repr(error), was_sent=True) from None
         if reply == BucketFailure():
@@ -112,10 +118,10 @@ class SimTransport:
         whole = _refusal(reply) if isinstance(reply, BucketFailure) else cast(Response, reply)
         content = b"" if request.method == "HEAD" else whole.body
         if content and isinstance(whole, EndlessResponse):
-            return _Arriving(whole, chain([content], padding(route), [None]), self.open_responses)
+            return _Arriving(whole, chain([content], padding(route), [None]), self.open_responses, request, route)
         middle = self._rng.randint(0, len(content))
         pieces = [content[:middle], None if content and self._rng.random() < route.faults.cut else content[middle:]]
-        return _Arriving(whole, [piece for piece in pieces if piece != b""], self.open_responses)
+        return _Arriving(whole, [piece for piece in pieces if piece != b""], self.open_responses, request, route)
 
     async def default_key(self) -> AccessKey:
         return AccessKey("simulated", "simulated")
@@ -137,10 +143,48 @@ def open_bucket(
     return Connector(environment, clock, SimRandom(rng)).open(Origin("", Location("simulated"), "anonymous"), None)
 
 
-class _Arriving:
-    """An `HttpResponse` whose body arrives in the given pieces. A piece that is None breaks the connection."""
+async def _upload(request: HttpRequest, route: OriginRoute) -> bytes:
+    """Return a request's body. On a limited link, each piece is taken only when the one before it has been sent."""
 
-    def __init__(self, whole: Response, pieces: Iterable[bytes | None], open_responses: set[HttpResponse]) -> None:
+    async def send(size_bytes: int) -> None:
+        if link := route.faults.link:
+            await _carry(link.up, size_bytes, request)
+
+    if isinstance(request.body, bytes):
+        await send(HEAD_BYTES + len(request.body))
+        return request.body
+    await send(HEAD_BYTES)
+    pieces = []
+    async for piece in request.body:
+        await send(len(piece))
+        pieces.append(piece)
+    return b"".join(pieces)
+
+
+async def _carry(channel: Channel, size_bytes: int, request: HttpRequest) -> None:
+    try:
+        async with asyncio.timeout(request.silence_s):
+            await channel.carry(size_bytes)
+    except TimeoutError:
+        raise TransportError("the connection is silent", was_sent=True) from None
+
+
+class _Arriving:
+    """An `HttpResponse` whose body arrives in the given pieces, or in smaller ones over a limited link.
+
+    A piece that is None breaks the connection.
+    """
+
+    def __init__(
+        self,
+        whole: Response,
+        pieces: Iterable[bytes | None],
+        open_responses: set[HttpResponse],
+        request: HttpRequest,
+        route: OriginRoute,
+    ) -> None:
+        self._request, self._route = request, route
+        self._rest = memoryview(b"")
         self.status = whole.status
         self.headers = {name.decode(): value.decode("latin-1") for name, value in whole.headers.items()}
         self._pieces = iter(pieces)
@@ -148,10 +192,16 @@ class _Arriving:
         open_responses.add(self)
 
     async def read(self) -> bytes:
-        if (piece := next(self._pieces, b"")) is None:
+        if (piece := self._rest or next(self._pieces, b"")) is None:
             raise TransportError("the connection broke", was_sent=True)
-        await asyncio.sleep(len(piece) / BYTES_PER_S)
-        return piece
+        size_bytes = len(piece)
+        if (link := self._route.faults.link) and piece:
+            size_bytes = min(size_bytes, PIECE_BYTES)
+            await _carry(link.down, size_bytes, self._request)
+        else:
+            await asyncio.sleep(size_bytes / BYTES_PER_S)
+        self._rest = memoryview(piece)[size_bytes:]
+        return bytes(piece[:size_bytes])
 
     def close(self) -> None:
         self._open.discard(self)
