@@ -227,7 +227,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes on {{ $labels.instance }} wait more than 5 minutes for the origin."
-          description: A full backlog stops writes. Check the bandwidth and archive.ship_concurrency.
+          description: A full backlog stops writes. Check the bandwidth and the bucket's upload limit.
           runbook_url: docs/operate/runbooks.md#amberiooriginlagging
 
       - alert: AmberioOriginRefusesObjects

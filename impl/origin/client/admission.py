@@ -1,16 +1,17 @@
 """Decides how many transfers a node runs at once in one direction of the link to an origin.
 
 Transfers that share a link slow each other down. Too few leave a fast or distant link idle. Too many make each of them
-miss its deadline, and make a client's request wait behind all of them. So the limit follows the *slowdown*: a
-transfer's time, divided by the best time that was seen for its size. While the link has room, that ratio stays near 1,
-and the limit grows. Once the link is full, it rises with each further transfer, also with those of other nodes, and the
-limit shrinks. The nodes of a site therefore need no agreement. TCP Vegas treats packets in the same way.
+miss its deadline, and make a client's request wait behind all of them. So a *window* limits the total size of the
+running transfers, and follows their *slowdown*: a transfer's time, divided by the best time that was seen for its size.
+While the link has room, that ratio stays near 1, and the window grows. Once the link is full, it rises with each
+further transfer, also with those of other nodes, and the window shrinks. The nodes of a site therefore need no
+agreement. TCP Vegas treats packets in the same way.
 """
 
 import asyncio
 import math
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from typing import Final
@@ -18,17 +19,21 @@ from typing import Final
 from impl.base.environment import Clock
 
 LIMIT_MAX: Final = 48
-GROW_BELOW: Final = 1.5
+"""The number of transfers that a window admits at most, however small they are."""
+GROW_BELOW: Final = 1.7
 SHRINK_ABOVE: Final = 2.2
-"""The limit grows with each transfer whose slowdown is below GROW_BELOW, and shrinks with each above SHRINK_ABOVE."""
-NOISE_S: Final = 0.05
+"""A transfer whose slowdown is below GROW_BELOW widens the window, and one above SHRINK_ABOVE narrows it."""
+NOISE_S: Final = 0.1
 """The time by which a transfer may be late without counting as slowed down, because an origin's own delay varies."""
 LONG_S: Final = 30.0
-"""The time of a transfer beyond which the limit shrinks in any case, so that all of them meet their deadlines."""
+"""The time of a transfer beyond which the window shrinks in any case, so that all of them meet their deadlines."""
 SMALL_BYTES: Final = 256 * 1024
-"""The size up to which a client's transfer never waits. Background transfers may have this much in flight together."""
+"""The size up to which a client's transfer never waits."""
+WINDOW_BYTES_MIN: Final = 64 * 1024
+BEST_KEPT_S: Final = 600.0
+"""The age at which the best times may be forgotten. Sooner, nodes would take each other's load for a slower link."""
 CLIENTS_EXTRA: Final = 3
-"""The number of transfers that clients may run beyond the limit, so that one that hangs does not stop them all."""
+"""The number of transfers that clients may run beyond the window, so that one that hangs does not stop them all."""
 STALLED_S: Final = 10.0
 
 _PROGRESS: Final[ContextVar[Callable[[], None] | None]] = ContextVar("progress", default=None)
@@ -65,22 +70,31 @@ class Transfer:
 class TransferLimit:
     """The queue of a node's transfers to an origin, or from it, and the adaptive limit on how many of them run.
 
-    Clients' transfers go first, and never wait for those in the background. A background transfer starts only if fewer
-    than `limit` transfers of both kinds run, or if no other runs in the background, so that it cannot starve.
+    Clients' transfers go first, and never wait for those in the background. They wait for each other only if
+    `has_deadlines` is true. A background transfer starts only if the window has room for it beside the transfers of
+    both kinds, or if no other runs in the background, so that it cannot starve.
 
     Only bulk transfers need to ask for admission, but every transfer should report its time to `measured`.
     """
 
-    def __init__(self, clock: Clock) -> None:
-        self.limit = 1
+    def __init__(self, clock: Clock, *, has_deadlines: bool = True) -> None:
+        self._has_deadlines = has_deadlines
+        self._window_bytes = WINDOW_BYTES_MIN
+        self._usual_bytes = float(SMALL_BYTES)
+        """A moving average of the sizes of the admitted transfers."""
         self._clock = clock
         self._of_clients: deque[Transfer] = deque()
         self._background: deque[Transfer] = deque()
         self._running: dict[Transfer, None] = {}
         self._best: dict[int, tuple[int, float]] = {}
         """The size and the time of the fastest transfer, for each power of two."""
+        self._best_since_s = self._moved_s = -math.inf
         self._bytes_per_s = math.inf
-        self._moved_s = -math.inf
+
+    @property
+    def limit(self) -> int:
+        """About how many transfers of the recent sizes fit in the window."""
+        return min(max(round(self._window_bytes / self._usual_bytes), 1), LIMIT_MAX)
 
     @property
     def is_moving(self) -> bool:
@@ -143,36 +157,45 @@ class TransferLimit:
         """Adapt the limit to the time that a whole transfer has taken, from its request to the end of its response."""
         if size_bytes <= 0 or took_s <= 0:
             return
-        self._moved_s = self._clock.monotonic_s()
+        self._moved_s = now_s = self._clock.monotonic_s()
         if size_bytes > SMALL_BYTES:
             self._bytes_per_s = size_bytes / took_s
-            if self.limit == len(self._running) == 1:  # The node can do no better, so the link may have become slower.
-                self._best.clear()
+        if self._window_bytes == WINDOW_BYTES_MIN and now_s - self._best_since_s > BEST_KEPT_S:
+            self._best, self._best_since_s = {}, now_s  # The node can do no better, so the link may be slower now.
         best = self._best.setdefault(size_bytes.bit_length(), (size_bytes, took_s))
         if took_s / size_bytes < best[1] / best[0]:
             self._best[size_bytes.bit_length()] = size_bytes, took_s
         ideal_s = min(time_s * max(size_bytes / size, 1) for size, time_s in self._best.values())
         slowdown = (took_s - NOISE_S) / ideal_s
         if slowdown > SHRINK_ABOVE or took_s > LONG_S:
-            self.limit = max(self.limit - 1, 1)
-        elif slowdown < GROW_BELOW and 2 * len(self._running) >= self.limit:
-            self.limit = min(self.limit + 1, LIMIT_MAX)
+            self._window_bytes = max(self._window_bytes - size_bytes // 2, WINDOW_BYTES_MIN)
+        elif slowdown < GROW_BELOW:  # A window that is not used says nothing about the link.
+            used_bytes = _size_of(self._running)
+            wider_bytes = max(self._window_bytes, used_bytes) + size_bytes
+            self._window_bytes = max(self._window_bytes, min(wider_bytes, 2 * used_bytes))
             self._admit()
 
     def _admit(self) -> None:
-        while self._of_clients and self._count(is_background=False) < self.limit + CLIENTS_EXTRA:
+        while self._of_clients and self._admits_client(self._of_clients[0]):
             self._start(self._of_clients.popleft())
-        while self._background and self._has_space_for(self._background[0]):
+        while self._background and self._admits_background(self._background[0]):
             self._start(self._background.popleft())
 
-    def _has_space_for(self, transfer: Transfer) -> bool:
-        in_flight_bytes = sum(each.size_bytes for each in self._running if each.is_background)
-        is_small = in_flight_bytes + transfer.size_bytes <= SMALL_BYTES
-        return is_small or not in_flight_bytes or len(self._running) < self.limit
+    def _admits_client(self, transfer: Transfer) -> bool:
+        others = [each for each in self._running if not each.is_background]
+        return not self._has_deadlines or len(others) <= CLIENTS_EXTRA or self._fits(transfer, others[CLIENTS_EXTRA:])
 
-    def _count(self, *, is_background: bool) -> int:
-        return sum(each.is_background == is_background for each in self._running)
+    def _admits_background(self, transfer: Transfer) -> bool:
+        return not any(each.is_background for each in self._running) or self._fits(transfer, self._running)
+
+    def _fits(self, transfer: Transfer, beside: Collection[Transfer]) -> bool:
+        return len(beside) < LIMIT_MAX and _size_of(beside) + transfer.size_bytes <= self._window_bytes
 
     def _start(self, transfer: Transfer) -> None:
         self._running[transfer] = None
+        self._usual_bytes += (max(transfer.size_bytes, 1) - self._usual_bytes) / 4
         transfer.admitted.set()
+
+
+def _size_of(transfers: Collection[Transfer]) -> int:
+    return sum(each.size_bytes for each in transfers)

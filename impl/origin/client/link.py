@@ -195,7 +195,7 @@ class OriginLink(Collector):
         self.name = name
         self.traffic = Traffic()
         self.up, self.down = Bandwidth(clock), Bandwidth(clock)
-        self.uploads, self.downloads = TransferLimit(clock), TransferLimit(clock)
+        self.uploads, self.downloads = TransferLimit(clock), TransferLimit(clock, has_deadlines=False)
         self.breaker = Breaker(clock)
         self.cursors = Cursors(clock)
         self.outcomes = Counter[tuple[str, str]]()

@@ -121,20 +121,22 @@ def test_a_write_through_raises_not_shipped_only_if_the_origin_refuses_that_obje
     assert (type(raised.value), raised.value.outcome) == (expected, outcome)
 
 
-def test_a_write_through_waits_beyond_its_timeout_only_while_parts_are_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_write_through_waits_beyond_its_timeout_only_while_bodies_are_sent(monkeypatch: pytest.MonkeyPatch) -> None:
     async def slow(path: str, known: ChosenHead) -> None:
         await asyncio.sleep(0.3)
 
     monkeypatch.setattr("impl.origin.exclusive.tiering.THROUGH_S", 0.1)
     monkeypatch.setattr("impl.origin.exclusive.tiering.HEARTBEAT_S", 0.01)
     run_in_idle_time(written_through(Mock(through=slow, staging={"b/k"}), Mock()))
+    run_in_idle_time(written_through(Mock(through=slow, staging=()), Mock(), is_link_busy=True))
     with pytest.raises(OutcomeUnknown):
         run_in_idle_time(written_through(Mock(through=slow, staging=())))
 
 
-async def written_through(shipper: Mock, refusals: Any = None) -> None:
+async def written_through(shipper: Mock, refusals: Any = None, *, is_link_busy: bool = False) -> None:
     absent: Any = SimpleNamespace()
     tiering = tiering_over(absent, absent)
     tiering._shipper = shipper
+    tiering.resolver.latest = lambda path: Mock(monitor=Mock(link=Mock(uploads=Mock(is_sending_bulk=is_link_busy))))
     tiering.refusals = refusals
     await tiering.through("b/k", CHANGE, Chosen(Result(HEAD, "applied", None), "applied", None, 2, NO_BALLOT, ""), 0.0)

@@ -1,0 +1,109 @@
+"""Background transfers fill a link of any speed without crowding it, and clients go first. Time is computed."""
+
+import random
+from dataclasses import dataclass, field
+from unittest.mock import Mock
+
+import pytest
+
+from impl.origin.client.admission import CLIENTS_EXTRA, SMALL_BYTES, Transfer, TransferLimit
+
+MIB = 1024 * 1024
+WINDOW_BYTES = 3 * MIB
+"""The bytes that one TCP connection has in flight with the defaults of Linux."""
+
+
+@dataclass
+class Flow:
+    limit: TransferLimit
+    transfer: Transfer
+    began_s: float
+    left_bytes: float
+    ends_s: float = float("inf")
+
+
+@dataclass
+class Link:
+    """A link that its flows share equally, and nodes that always have another background transfer to start."""
+
+    bytes_per_s: float
+    round_trip_s: float
+    sizes: tuple[int, ...]
+    now_s: float = 0.0
+    carried_bytes: float = 0.0
+    times_s: list[float] = field(default_factory=list)
+    flows: list[Flow] = field(default_factory=list)
+    waiting: dict[TransferLimit, Transfer] = field(default_factory=dict)
+    draws: random.Random = field(default_factory=lambda: random.Random(1))
+
+    def add_nodes(self, count: int) -> "Link":
+        for _ in range(count):
+            self._enqueue(TransferLimit(Mock(monotonic_s=lambda: self.now_s)))
+        return self
+
+    def use(self, transfers: int) -> float:
+        """Run until this many further transfers have ended, and return the share of the link that they have used."""
+        began_s, self.carried_bytes, self.times_s = self.now_s, 0, []
+        while len(self.times_s) < transfers:
+            self._step()
+        return self.carried_bytes / (self.now_s - began_s) / self.bytes_per_s
+
+    def _enqueue(self, limit: TransferLimit) -> None:
+        self.waiting[limit] = limit.enqueue(self.draws.choice(self.sizes), is_background=True)
+
+    def _step(self) -> None:
+        for limit in self.waiting:
+            while (transfer := self.waiting[limit]).admitted.is_set():
+                self.flows.append(Flow(limit, transfer, self.now_s, transfer.size_bytes))
+                self._enqueue(limit)
+        sending = [flow for flow in self.flows if flow.left_bytes]
+        rate = min(self.bytes_per_s / max(len(sending), 1), WINDOW_BYTES / self.round_trip_s)
+        step_s = min(flow.left_bytes / rate if flow.left_bytes else flow.ends_s - self.now_s for flow in self.flows)
+        self.now_s += step_s
+        self.carried_bytes += rate * step_s * len(sending)
+        for flow in sending:
+            flow.left_bytes -= rate * step_s
+            if flow.left_bytes < 1:
+                flow.left_bytes, flow.ends_s = 0, self.now_s + self.round_trip_s * self.draws.uniform(1, 1.3)
+        for flow in [flow for flow in self.flows if flow.ends_s <= self.now_s + 1e-9]:
+            self.flows.remove(flow)
+            self.times_s.append(self.now_s - flow.began_s)
+            flow.limit.measured(flow.transfer.size_bytes, self.times_s[-1])
+            flow.transfer.end()
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("round_trip_s", [0.01, 0.1, 0.6])
+@pytest.mark.parametrize("mbit", [2, 20, 200, 1000])
+@pytest.mark.parametrize("sizes", [(8 * MIB,), (4096, MIB, 8 * MIB)], ids=["large", "mixed"])
+def test_background_transfers_fill_the_link_and_meet_their_deadline(
+    nodes: int, round_trip_s: float, mbit: int, sizes: tuple[int, ...]
+) -> None:
+    link = Link(mbit * 125_000, round_trip_s, sizes).add_nodes(nodes)
+    link.use(200)
+    assert link.use(300) >= 0.9
+    assert max(link.times_s) < 150
+
+
+@pytest.mark.parametrize(("before", "after"), [(1000, 2), (2, 1000), (200, 20)])
+def test_the_limit_follows_a_link_whose_speed_changes(before: int, after: int) -> None:
+    link = Link(before * 125_000, 0.1, (8 * MIB,)).add_nodes(3)
+    link.use(200)
+    link.bytes_per_s = after * 125_000
+    link.use(200)
+    assert link.use(200) >= 0.9
+    assert max(link.times_s) < 150
+
+
+def test_a_client_never_waits_for_the_background_and_can_promote_what_it_needs() -> None:
+    limit = TransferLimit(Mock(monotonic_s=lambda: 0.0))
+    first, second, third = (limit.enqueue(8 * MIB, is_background=True) for _ in range(3))
+    third.promote()
+    clients = [limit.enqueue(8 * MIB, is_background=False) for _ in range(CLIENTS_EXTRA + 1)]
+    assert [each.admitted.is_set() for each in (first, second, third)] == [True, False, True]
+    assert [each.admitted.is_set() for each in clients] == [True] * CLIENTS_EXTRA + [False]
+    assert limit.enqueue(SMALL_BYTES, is_background=False).admitted.is_set()
+    third.end()
+    assert clients[-1].admitted.is_set() and not second.admitted.is_set()
+    first.end()
+    assert second.admitted.is_set(), "the background does not starve"
