@@ -15,6 +15,7 @@ from impl.origin.bucket.directory import DirectoryBucket
 from impl.origin.bucket.interface import BucketBackend
 from impl.origin.bucket.remote import RemoteBucket
 from impl.origin.client.client import OriginClient
+from impl.origin.client.endpoints import bucket_url
 from impl.origin.client.link import OriginLink
 from impl.origin.client.transport import Transport, TransportError
 from impl.origin.configured import configured_key, default_origin
@@ -46,7 +47,8 @@ class Connector:
             link: The link on which the requests are counted. By default they get one of their own.
 
         Raises:
-            OriginUnavailable: The machine has no credentials, or its certificates cannot be read.
+            OriginUnavailable: The machine has no credentials, its certificates cannot be read, or AWS does not
+                have the endpoint that it asks for.
         """
         try:
             transport = self._transport or await self._open_transport()
@@ -57,7 +59,8 @@ class Connector:
                 )
         except TransportError as error:
             raise OriginUnavailable(str(error)) from None
-        return OriginClient(origin, key, link or OriginLink(self._clock), transport, self._clock)
+        bucket_url(origin.location, variant := self._environment.variant())
+        return OriginClient(origin, key, link or OriginLink(self._clock), transport, self._clock, variant)
 
     def open(self, origin: Origin, key: AccessKey | None, *, was_there: bool = True) -> RemoteBucket:
         """Return an origin as a bucket with a fixed access key and its own counters. This sends no request.

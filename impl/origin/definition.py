@@ -84,6 +84,13 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
         """The location as S3 tools write it, or `file://` and the directory."""
         return f"file://{self.directory}" if self.directory else f"s3://{self.bucket}/{self.prefix}"
 
+    @property
+    def refusal(self) -> str:
+        """The reason why the location cannot be an origin, or "" if it can."""
+        if self.endpoint_url is None and self.bucket.endswith(("--x-s3", "--xa-s3")):
+            return f"{self.bucket} is a directory bucket (S3 Express One Zone); use a general purpose bucket"
+        return ""
+
     def overlaps(self, other: "Location") -> bool:
         """Return whether two locations may contain the same object, as far as their names show."""
         if self.directory or other.directory:
@@ -255,10 +262,10 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     def lists_like_s3(self) -> bool:
         """Whether the origin is known to list a sorted table of keys, and does not imitate that by walking a tree.
 
-        Without a test, this is known only of AWS, except for its directory buckets.
+        Without a test, this is known only of AWS.
         """
         if self.lists_in_order is None:
-            return self.location.endpoint_url is None and not self.location.bucket.endswith("--x-s3")
+            return self.location.endpoint_url is None
         return self.lists_in_order and not self.merges_slashes
 
     @property

@@ -9,6 +9,7 @@ from pathlib import Path
 from impl.base.environment import RealDisk, RealRandom
 from impl.origin.bucket.retries import OriginLimits
 from impl.origin.bucket.tree import DirectoryTree
+from impl.origin.client.endpoints import Variant, endpoint_rules
 from impl.origin.client.transport import Transport
 
 
@@ -20,6 +21,8 @@ class OriginEnvironment:
     """The function that opens the HTTP client before the first request to an S3 origin. Raises TransportError."""
     open_tree: Callable[[Path, bool], DirectoryTree]
     """Returns the files of an origin in a directory. If the flag is true, an empty directory is a missing mount."""
+    variant: Callable[[], Variant] = Variant
+    """Returns the kind of AWS's endpoints to use. It is called only once the transport is open."""
     limits: OriginLimits = field(default_factory=OriginLimits)
     """The time-outs, retries and part sizes of requests to exclusive origins. The simulator draws smaller ones."""
 
@@ -29,6 +32,7 @@ def origin_environment() -> OriginEnvironment:
     return OriginEnvironment(
         open_transport=partial(asyncio.to_thread, _load_transport),
         open_tree=lambda root, was_there: DirectoryTree(root, RealDisk(), RealRandom(), was_there),
+        variant=_machine_variant,
     )
 
 
@@ -37,4 +41,12 @@ def _load_transport() -> Transport:
     from impl.origin.client.http import HttpTransport
 
     service_model()
+    endpoint_rules()
+    _machine_variant()
     return HttpTransport()
+
+
+def _machine_variant() -> Variant:
+    from impl.origin.client.http import machine_variant
+
+    return machine_variant()

@@ -293,6 +293,8 @@ def edited(origin: Origin, options: OriginOptions) -> Origin:
         location = with_url(location, options.url)
     if location.directory:
         location = Location(directory=location.directory)
+    if location.refusal:
+        raise InvalidArgument(location.refusal)
     return _checked(replace(origin, location=location, **given))
 
 

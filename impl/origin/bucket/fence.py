@@ -37,7 +37,7 @@ from impl.origin.bucket.fence_trace import FenceTrace
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.retries import InDoubt
 from impl.origin.client.exchange import in_exchange
-from impl.origin.client.link import SILENT_AFTER_S
+from impl.origin.client.link import KEY_CODES, SILENT_AFTER_S
 from impl.origin.definition import SITE_START
 from impl.protocol import site_events as events
 from impl.storage.records import NodeRecords
@@ -62,6 +62,7 @@ PERMISSIONS: Final = (
     "the origin's key needs s3:GetObject on the fence and s3:ListBucket on the bucket, without which S3 answers 403 "
     "for a fence that does not exist yet"
 )
+REJECTED: Final = "the origin rejects the key itself; check its id, its secret, its expiry and this node's clock"
 
 log = structlog.get_logger(__name__)
 
@@ -383,7 +384,8 @@ class OriginFence:
         )
         if has_responded and self.is_unchecked:
             is_denied = isinstance(error, OriginRefused) and error.reply.status == 403
-            reason = f"{error}; {PERMISSIONS}" if is_denied else str(error)
+            is_rejected = isinstance(error, OriginRefused) and error.reply.code in KEY_CODES
+            reason = f"{error}; {REJECTED if is_rejected else PERMISSIONS}" if is_denied else str(error)
             if not self.read_failure:
                 log.warning("writes are refused until the origin's fence can be read", reason=reason)
             self.read_failure, self._is_unreachable = f"the fence cannot be read: {reason}", False

@@ -19,6 +19,7 @@ from impl.base.errors import (
     RangeNotAtOrigin,
 )
 from impl.base.requester import current_read
+from impl.origin.client.endpoints import STANDARD, Variant
 from impl.origin.client.exchange import EXCHANGE
 from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, bursts
 from impl.origin.client.requests import FIRST_BYTE, OriginRequest, signed
@@ -48,6 +49,7 @@ class OriginClient:
     link: OriginLink
     transport: Transport
     clock: Clock
+    variant: Variant = STANDARD
 
     async def send(self, request: OriginRequest, *, is_streamed: bool = False) -> OriginResponse:
         """Send a request once, and return its response if that is a success.
@@ -136,7 +138,7 @@ class OriginClient:
         return response, response.document
 
     async def _exchange(self, request: OriginRequest) -> HttpResponse:
-        sent = signed(request, self.origin, self.key, self.clock.now_ms())
+        sent = signed(request, self.origin, self.key, self.clock.now_ms(), self.variant)
         body_errors: list[AmberioError] = []
         if isinstance(sent.body, bytes) and len(sent.body) <= PIECE_BYTES:
             await self._before_sending(sent.body)

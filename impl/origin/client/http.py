@@ -1,22 +1,22 @@
-"""The `Transport` of the program: aiohttp for requests, and botocore for the machine's credentials."""
+"""The `Transport` of the program: aiohttp for requests, and botocore for the machine's settings."""
 
 import asyncio
-import os
 import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from functools import lru_cache
-from pathlib import Path
+from functools import cache, lru_cache
 from typing import Any, Final
 
 import aiohttp
 import botocore.session
 from aiohttp.connector import Connection
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import BotoCoreError, ProfileNotFound
 from botocore.utils import get_environ_proxies
 from yarl import URL
 
+from impl.origin.client.credentials import MachineCredentials
+from impl.origin.client.endpoints import Variant
 from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
 from impl.origin.definition import AccessKey
 
@@ -30,26 +30,23 @@ A write that is sent just as the server closes its connection has an unknown out
 BUFFER_BYTES: Final = 256 * 1024
 UNSENT_BYTES_MAX: Final = 128 * 1024
 """The limit on the bytes that wait in a socket. It does not limit those in flight, so a distant link stays full."""
-KEY_FILES_EVERY_S: Final = 1.0
-"""The interval at which requests check whether a file with AWS credentials has changed."""
-_KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_CONFIG_FILE": "~/.aws/config"}
 _FAILURES: Final = (aiohttp.ClientError, OSError, TimeoutError)
 _UNSENT: Final = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, aiohttp.InvalidURL)
 
 
 class HttpTransport:
-    """The `Transport` for real HTTP. Like AWS's clients, it honours AWS_CA_BUNDLE, HTTPS_PROXY and NO_PROXY."""
+    """The `Transport` for real HTTP. Like AWS's clients, it honours `ca_bundle`, HTTPS_PROXY and NO_PROXY."""
 
     def __init__(self) -> None:
         """Load the trusted TLS certificates, which blocks. Raises TransportError if they cannot be read."""
+        bundle = _setting("ca_bundle")
         try:
-            self._tls = ssl.create_default_context(cafile=os.environ.get("AWS_CA_BUNDLE") or None)
+            self._tls = ssl.create_default_context(cafile=bundle or None)
         except OSError as error:
-            raise TransportError(f"AWS_CA_BUNDLE cannot be read: {error}", was_sent=False) from None
+            reason = f"AWS_CA_BUNDLE or the profile's ca_bundle, {bundle}, cannot be read: {error}"
+            raise TransportError(reason, was_sent=False) from None
         self._session: aiohttp.ClientSession | None = None
-        self._credentials: Any = None
-        self._key_files: list[bytes] = []
-        self._next_check_s = 0.0
+        self._credentials = MachineCredentials()
 
     async def send(self, request: HttpRequest) -> HttpResponse:
         url = URL(request.url, encoded=True)
@@ -74,32 +71,11 @@ class HttpTransport:
         return _Response(response)
 
     async def default_key(self) -> AccessKey | None:
-        try:
-            now_s = asyncio.get_running_loop().time()
-            if self._credentials is None or now_s >= self._next_check_s:
-                self._next_check_s = now_s + KEY_FILES_EVERY_S
-                await asyncio.to_thread(self._find_credentials)
-            if (found := self._credentials) is None:
-                return None
-            blocks = hasattr(found, "refresh_needed") and found.refresh_needed()
-            key = await asyncio.to_thread(found.get_frozen_credentials) if blocks else found.get_frozen_credentials()
-        except (BotoCoreError, ClientError) as error:
-            raise TransportError(f"the credentials of this machine cannot be had: {error}", was_sent=False) from error
-        return AccessKey(key.access_key, key.secret_key, key.token)
+        return await self._credentials.key()
 
     async def close(self) -> None:
         if self._session is not None:
             await self._session.close()
-
-    def _find_credentials(self) -> None:
-        """Look for credentials if there are none, or if their files have changed. botocore reads a file only once."""
-        files = _read_key_files()
-        if self._credentials is None:
-            self._credentials = botocore.session.Session().get_credentials()
-        elif files != self._key_files:
-            with suppress(BotoCoreError):  # the file may be half written, and the former key may still work
-                self._credentials = botocore.session.Session().get_credentials() or self._credentials
-        self._key_files = files
 
     def _opened(self) -> aiohttp.ClientSession:
         if self._session is None:
@@ -118,6 +94,17 @@ class HttpTransport:
                 middlewares=(_without_retry,),
             )
         return self._session
+
+
+@cache
+def machine_variant() -> Variant:
+    """Return the kind of endpoints that the environment or the profile asks for. The first call blocks.
+
+    Raises TransportError if the AWS configuration is invalid.
+    """
+    of_s3 = _setting("s3") or {}
+    is_dual_stack = of_s3.get("use_dualstack_endpoint", _setting("use_dualstack_endpoint"))
+    return Variant(bool(_setting("use_fips_endpoint")), bool(is_dual_stack))
 
 
 class _Response:
@@ -184,18 +171,21 @@ async def _watched(body: AsyncIterator[bytes], silence: asyncio.Timeout, silence
     watch(True)
 
 
-def _read_key_files() -> list[bytes]:
-    contents = []
-    for variable, default in _KEY_FILES.items():
-        with suppress(OSError, RuntimeError):  # there is no such file, or no home directory
-            contents.append(Path(os.environ.get(variable, default)).expanduser().read_bytes())
-    return contents
+def _setting(name: str) -> Any:
+    """Return one of botocore's settings from the environment or the profile, or None if neither has it."""
+    try:
+        return botocore.session.Session().get_config_variable(name)
+    except ProfileNotFound:  # An origin with a key of its own needs no profile.
+        return None
+    except BotoCoreError as error:
+        raise TransportError(f"the AWS configuration of this machine is invalid: {error}", was_sent=False) from None
 
 
 @lru_cache
 def _proxy_for(endpoint: URL) -> str | None:
     proxies: dict[str, str] = get_environ_proxies(str(endpoint))
-    return proxies.get(endpoint.scheme)
+    proxy = proxies.get(endpoint.scheme)
+    return proxy if proxy is None or "://" in proxy else "http://" + proxy.removeprefix("//")
 
 
 def _translated(error: Exception) -> TransportError:

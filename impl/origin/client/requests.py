@@ -15,6 +15,7 @@ import msgspec
 
 from impl.base.errors import InvalidArgument, OriginUnavailable
 from impl.base.untrusted_xml import parse_xml
+from impl.origin.client.endpoints import STANDARD, Variant, bucket_url
 from impl.origin.client.exchange import EXCHANGE, HEADER
 from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import AccessKey, Location, Origin
@@ -71,10 +72,12 @@ class OriginRequest(msgspec.Struct, frozen=True):
         return self.method in ("PUT", "POST") and self.key is not None and (not self.query or "uploadId" in self.query)
 
 
-def signed(request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms: int) -> HttpRequest:
+def signed(
+    request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms: int, variant: Variant = STANDARD
+) -> HttpRequest:
     """Return the HTTP request to send to an origin, signed with Signature Version 4 unless `key` is None."""
     location = origin.location
-    url = _bucket_url(location) + ("/" if request.key is None else "/" + quote(location.prefix + request.key))
+    url = bucket_url(location, variant) + ("/" if request.key is None else "/" + quote(location.prefix + request.key))
     if request.query:
         url += "?" + "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
     headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: "UNSIGNED-PAYLOAD", **request.headers}
@@ -116,7 +119,7 @@ def required_headers(request: OriginRequest, location: Location) -> dict[str, st
 
 def check_host(location: Location) -> None:
     """Raise InvalidArgument unless the URL of a location's bucket has a valid host name or IP address."""
-    url = _bucket_url(location)
+    url = bucket_url(location)
     with suppress(ValueError):
         if ".[" not in url and (urlsplit(url).hostname or "").encode("idna"):
             return
@@ -157,15 +160,6 @@ def text_of(name: str, document: bytes) -> str:
     """Return the text of the first XML element with this name, or "". The document may be truncated or invalid."""
     found = re.search(f"<{name}>([^<]{{1,2000}})</".encode(), document)
     return unescape(found[1].decode(errors="replace")) if found else ""
-
-
-def _bucket_url(location: Location) -> str:
-    domain = "amazonaws.com.cn" if location.region.startswith("cn-") else "amazonaws.com"
-    endpoint = (location.endpoint_url or f"https://s3.{location.region}.{domain}").rstrip("/")
-    suits_host = location.endpoint_url is None and re.fullmatch("[a-z0-9-]+", location.bucket)
-    if location.addressing == "virtual" or (location.addressing == "auto" and suits_host):
-        return endpoint.replace("://", f"://{location.bucket}.", 1)
-    return f"{endpoint}/{location.bucket}"
 
 
 def _authorization(method: str, url: str, headers: Mapping[str, str], key: AccessKey, service: str, region: str) -> str:

@@ -68,7 +68,7 @@ class Transport(Protocol):
     async def default_key(self) -> AccessKey | None:
         """Return the credentials that any AWS client would now use on this machine, or None if there are none.
 
-        Raises TransportError if their provider fails.
+        Raises TransportError if their provider fails or hangs, and the last key has expired.
         """
 
     async def close(self) -> None: ...

@@ -1,11 +1,86 @@
-"""A node follows the changes of its machine's AWS credentials."""
+"""A node follows the changes of its machine's AWS credentials, and outlasts the failures of their provider."""
 
 import asyncio
+import threading
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from botocore.credentials import RefreshableCredentials
 
+from impl.origin.client.credentials import MachineCredentials
 from impl.origin.client.http import HttpTransport
+from impl.origin.client.transport import TransportError
+
+
+class Provider:
+    """A provider of keys that are always due for renewal. Each key is named by the number of its search."""
+
+    def __init__(self) -> None:
+        self.searches = 0
+        self.now = datetime.now(UTC)
+        self.lifetime = timedelta(minutes=9)
+        self.error: Exception | None = None
+        self.responds = threading.Event()
+        self.responds.set()
+
+    def get_credentials(self) -> RefreshableCredentials:
+        self.searches += 1
+        self.responds.wait()
+        if self.error:
+            raise self.error
+        name, expiry = str(self.searches), self.now + self.lifetime
+        fields = {"access_key": name, "secret_key": "s", "token": "t", "expiry_time": expiry.isoformat()}
+        return RefreshableCredentials(name, "s", "t", expiry, lambda: fields, "test", lambda: self.now)
+
+
+@pytest.fixture
+def provider(monkeypatch: pytest.MonkeyPatch) -> Iterator[Provider]:
+    monkeypatch.setattr("botocore.session.Session", lambda: provider)
+    for name, value in {"CHECK_EVERY_S": 0, "RENEW_EVERY_S": 0, "PROMPT_S": 0.01, "TIMEOUT_S": 0.3}.items():
+        monkeypatch.setattr(f"impl.origin.client.credentials.{name}", value)
+    yield (provider := Provider())
+    provider.responds.set()
+
+
+def test_a_valid_key_is_used_while_one_renewal_hangs_and_an_expired_one_is_not(provider: Provider) -> None:
+    async def scenario() -> None:
+        credentials = MachineCredentials()
+        first = await credentials.key()
+        hung = provider.responds
+        hung.clear()
+        assert set(await asyncio.gather(*(credentials.key() for _ in range(100)))) == {first}
+        provider.now += timedelta(minutes=10)
+        with pytest.raises(TransportError, match="has not answered"):
+            await credentials.key()
+        assert provider.searches == 2
+        provider.responds = threading.Event()
+        provider.responds.set()
+        await asyncio.sleep(0.3)
+        assert await credentials.key() not in (first, None)
+        hung.set()
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("error", [OSError("no token file"), ValueError("no JSON"), KeyError(), None])
+def test_any_failure_of_the_provider_is_an_outage_once_the_key_has_expired(
+    provider: Provider, error: Exception | None
+) -> None:
+    async def scenario() -> None:
+        credentials = MachineCredentials()
+        first = await credentials.key()
+        provider.error, provider.lifetime = error, timedelta(minutes=-1)
+        assert await credentials.key() == first
+        provider.now += timedelta(minutes=10)
+        with pytest.raises(TransportError, match="cannot be had") as raised:
+            await credentials.key()
+        assert not raised.value.was_sent
+        provider.error, provider.lifetime = None, timedelta(hours=1)
+        assert await credentials.key() not in (first, None)
+
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("variable", ["AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"])
@@ -16,7 +91,7 @@ def test_a_renewed_file_is_read_again_once_it_is_complete(
         monkeypatch.delenv(name, raising=False)
     for name in ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"):
         monkeypatch.setenv(name, str(tmp_path / name))
-    monkeypatch.setattr("impl.origin.client.http.KEY_FILES_EVERY_S", 0)
+    monkeypatch.setattr("impl.origin.client.credentials.CHECK_EVERY_S", 0)
     transport = HttpTransport()
 
     def key_after(text: str) -> str | None:

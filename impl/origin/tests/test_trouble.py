@@ -8,6 +8,7 @@ import pytest
 
 from impl.base.environment import RealClock
 from impl.base.errors import OriginError
+from impl.origin.client.endpoints import Variant
 from impl.origin.client.probe import PROBE_KEY
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.transport import HttpRequest
@@ -24,7 +25,8 @@ class Store:
     def __init__(self, policy: Callable[[str], tuple[int, str]]) -> None:
         self.policy = policy
         context = Mock(clock=RealClock(), settings=Mock(archive=Mock(kind="none", s3=None)))
-        self.origins = Origins(context, Mock(open_transport=AsyncMock(return_value=self)), Mock(), Mock())
+        environment = Mock(open_transport=AsyncMock(return_value=self), variant=Variant)
+        self.origins = Origins(context, environment, Mock(), Mock())
 
     async def send(self, request: HttpRequest) -> Mock:
         status, code = self.policy(request.url)
