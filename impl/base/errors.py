@@ -545,7 +545,7 @@ class OriginRefused(NegativeResponse):
 
 class OriginUnusable(OriginRefused):
     """The origin refuses requests because of a problem with its setup.
-    It rejects the cluster's access key or clock, does not have the bucket, or responds without an S3 error code.
+    It rejects the cluster's access key or clock, or does not have the bucket.
     """
 
     code, status, retry_after_s = "OriginUnusable", 503, 1
@@ -556,6 +556,13 @@ class OriginDenied(OriginRefused):
     """The origin responded with 403, because the cluster's credentials lack permission. The request had no effect."""
 
     code, status = "OriginDenied", 403
+
+
+class ObjectArchived(OriginDenied):
+    """The origin has moved the object to an archival storage class, from which it cannot be read."""
+
+    code, status = "ObjectArchived", 403
+    remedy = "Restore the object at the origin ([archived objects](../operate/providers.md#archived-objects))."
 
 
 class Fenced(OriginRefused):

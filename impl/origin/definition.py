@@ -178,10 +178,14 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     Otherwise those properties are unknown.
     """
     ignored_conditions: tuple[str, ...] = ()
-    """The conditions that the origin accepts without checking them, such as `DeleteObject If-Match`.
+    """The conditions that the origin does not check, such as `DeleteObject If-Match`.
 
     The cluster refuses to relay a request that has such a condition.
     """
+    rejected_conditions: tuple[str, ...] = ()
+    """The `ignored_conditions` with which the origin fails a request even if they hold. Shipments leave them out."""
+    needs_bare_etags: bool = False
+    """Whether the origin accepts the If-Match of a write only if its ETag has no quotes."""
     merges_slashes: bool = False
     """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it."""
     lists_in_order: bool | None = None

@@ -66,7 +66,8 @@ class Store:
         self.flaw = "none"
         self._loop = SimLoop()
         self.content = FakeBucket(self._loop.time)
-        clock, origin = SimClock(self._loop), Origin("id", Location("bucket", "site/", "http://store"), **known)
+        location = Location("bucket", "site/", "http://store", sse=known.pop("sse", "none"))
+        clock, origin = SimClock(self._loop), Origin("id", location, **known)
         self.client = OriginClient(origin, None, OriginLink(clock), cast(Transport, self), clock)
         backend = S3Bucket(origin, partial(asyncio.sleep, 0, self.client))
         self.bucket = RemoteBucket(backend, self.client.link, OriginLimits(), clock, RealRandom())
@@ -76,7 +77,7 @@ class Store:
 
     async def send(self, request: HttpRequest) -> Arriving:
         self.requests += 1
-        assert self.requests < 100, "the client does not give up"
+        assert self.requests < 300, "the client does not give up"
         if isinstance(result := self.deviate(request), HttpRequest):
             result = respond(self.content, result, cast(bytes, result.body), self.flaw)
         headers = {name.decode(): value.decode() for name, value in result.headers.items()}
@@ -227,7 +228,7 @@ def test_an_untested_store_with_opaque_etags_is_read_back_only_once() -> None:
 @pytest.mark.parametrize("is_first_write", [False, True])
 def test_a_document_that_an_untested_store_has_altered_is_written_again(is_first_write: bool) -> None:
     def alter_once(request: HttpRequest) -> HttpRequest:
-        unchecked = without(request, "x-amz-checksum-sha256", "x-amz-meta-amberio-sha256")
+        unchecked = without(request, "content-md5", "x-amz-meta-amberio-sha256")
         return request if next(numbers) else replace(unchecked, body=b"wrong")
 
     store, numbers = Store(is_tested=False), count()
@@ -246,7 +247,7 @@ def test_an_etag_that_is_not_known_to_be_an_md5_is_not_compared(has_md5_etags: b
 
 
 def test_a_part_that_is_confirmed_with_another_checksum_fails() -> None:
-    store = Store(lambda _: Response(200, {b"etag": b"e", b"x-amz-checksum-sha256": b"other"}, b""))
+    store = Store(lambda _: Response(200, {b"etag": b"e", b"x-amz-checksum-sha256": b"other"}, b""), sse="aws:kms")
     with pytest.raises(OriginUnavailable, match="other bytes"):
         store.run(store.bucket.upload_part("k", "upload", 1, b"body"))
 

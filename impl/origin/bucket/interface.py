@@ -31,8 +31,10 @@ MD5_NAME: Final = "amberio-md5"
 MD5_CHARS: Final = 12
 PUTS_MAX: Final = 2
 """The maximum number of times that an object is sent if the origin stores other bytes than it receives."""
-METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64 - len(MD5_NAME) - MD5_CHARS
-"""The maximum total size of a caller's metadata names and values: S3's 2048 bytes, less the reserved digests."""
+NAME_PREFIX_BYTES: Final = len("x-amz-meta-")
+"""The bytes that each metadata name takes in addition. AWS does not count this prefix, but MinIO does."""
+METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64 - len(MD5_NAME) - MD5_CHARS - 2 * NAME_PREFIX_BYTES
+"""The maximum total size of a caller's metadata headers: S3's 2048 bytes, less the reserved digests."""
 CONTENT_TYPE: Final = "application/octet-stream"
 HEADERS: Final = ("content-encoding", "content-disposition", "content-language", "cache-control", "expires")
 """The headers that an object may have besides its content type; S3 has a field for each."""
@@ -245,7 +247,7 @@ class OriginBucket(Protocol):
 
         Raises:
             OriginChanged: The condition does not hold.
-            NotAtOrigin: The upload no longer exists.
+            NotAtOrigin: The upload no longer exists, or has met a conflict and must be begun again.
             OriginRefused: One of the parts has been replaced since it was uploaded.
         """
         ...
@@ -361,7 +363,7 @@ def check_metadata(content_type: str, metadata: Mapping[str, str]) -> None:
             raise InvalidArgument(f"the metadata name {name!r} is taken, or is not of a-z, 0-9 and ._-")
         if not _VALUE.fullmatch(value):
             raise InvalidArgument(f"the metadata {name!r} has the value {value!r}; use printable ASCII, trimmed")
-    size_bytes = sum(len(name) + len(value) for name, value in metadata.items())
+    size_bytes = sum(NAME_PREFIX_BYTES + len(name) + len(value) for name, value in metadata.items())
     if size_bytes > METADATA_BYTES_MAX:
         raise InvalidArgument(f"the metadata has {size_bytes} bytes; at most {METADATA_BYTES_MAX} are allowed")
 

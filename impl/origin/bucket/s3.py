@@ -1,6 +1,7 @@
 """The `BucketBackend` for S3. botocore encodes each request and parses its response, and `OriginClient` sends it.
 
-Each body is sent with its SHA-256, which S3 checks. `remote.py` checks what is read, once it has the whole body.
+Each body is sent with one digest header, and its signature covers its SHA-256. The store checks both. `remote.py`
+checks what is read, once it has the whole body.
 """
 
 import asyncio
@@ -33,6 +34,7 @@ from impl.base.errors import (
     OriginOutcomeUnknown,
     OriginRefused,
     OriginReply,
+    OriginThrottled,
     OriginUnavailable,
     OriginUnusable,
     OtherBytesStored,
@@ -40,6 +42,7 @@ from impl.base.errors import (
     RangeNotSatisfiable,
 )
 from impl.base.request_scope import parsed
+from impl.config.tiers import KMS
 from impl.origin.bucket.interface import (
     CONTENT_TYPE,
     DIGEST_NAME,
@@ -79,6 +82,7 @@ _FIELDS: Final = {
     "cache-control": "CacheControl",
 }
 """boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in a response."""
+_CONDITIONS: Final = {"IfMatch": "If-Match", "IfNoneMatch": "If-None-Match"}
 _UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": "unreadable metadata"}
 
 _UNDECODABLE: Final = (ResponseParserError, ValueError, LookupError, OverflowError, RuntimeError, TypeError)
@@ -102,12 +106,17 @@ class S3Bucket:
         self._has_md5_etags = origin.has_md5_etags
         self._knows_etags = origin.is_tested
         """Whether the origin has shown if its ETags are MD5s. Until then, the client does not compare them."""
+        self._sends_checksums = origin.location.sse.startswith(KMS)
+        """Whether bodies have a checksum in place of Content-MD5, which is the only digest that all stores accept.
+
+        Under KMS an ETag says nothing about the bytes, so only a checksum in the response can confirm them.
+        """
 
     async def put_object(
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
-        md5 = md5_etag(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(md5_etag, body)
-        given = {"Key": key, "Body": body, "ChecksumSHA256": _base64(sha256), "ContentMD5": _base64(md5)}
+        md5 = await _md5(body)
+        given = {"Key": key, **self._body_fields(body, md5, sha256)}
         if self._has_md5_etags:
             label = replace(label, metadata={**label.metadata, MD5_NAME: md5[:MD5_CHARS]})
         # The shipper repeats a shipment itself, since each attempt is a step of Tiering.tla.
@@ -187,7 +196,7 @@ class S3Bucket:
         return (await self._send(request, is_streamed=False)).document
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
-        given = {"Key": key, "ChecksumAlgorithm": "SHA256", **_described(label)}
+        given = {"Key": key, **_described(label)} | ({"ChecksumAlgorithm": "SHA256"} if self._sends_checksums else {})
         response = await self._call_with_tags("create_multipart_upload", given, label.tags)
         return str(response["UploadId"])
 
@@ -205,15 +214,19 @@ class S3Bucket:
             await self._call("delete_object_tagging", given)
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
-        given = {"Key": key, "UploadId": upload, "PartNumber": number, "Body": body, "ChecksumSHA256": _base64(sha256)}
+        given = {
+            "Key": key,
+            "UploadId": upload,
+            "PartNumber": number,
+            **self._body_fields(body, await _md5(body), sha256),
+        }
         return UploadedPart(number, _etag(await self._call("upload_part", given)), sha256)
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[UploadedPart], condition: OriginCondition
     ) -> str:
         listed = [
-            {"PartNumber": part.number, "ETag": f'"{part.etag}"', "ChecksumSHA256": _base64(part.sha256)}
-            for part in parts
+            {"PartNumber": part.number, "ETag": f'"{part.etag}"', **self._checksum_field(part.sha256)} for part in parts
         ]
         given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}, **_conditions(condition)}
         try:
@@ -221,6 +234,10 @@ class S3Bucket:
         except NotAtOrigin as error:
             if error.reply.code == "NoSuchKey":  # If-Match has found no object; a missing upload is NoSuchUpload
                 raise OriginChanged(str(error), error.reply) from error
+            raise
+        except OriginThrottled as error:
+            if error.reply.code == "ConditionalRequestConflict":  # S3's reference demands a new upload after this.
+                raise NotAtOrigin(f"the upload must be begun again: {error}", error.reply) from error
             raise
 
     async def abort_upload(self, key: str, upload: str) -> None:
@@ -248,12 +265,24 @@ class S3Bucket:
         ]
 
     async def list_versions(self, prefix: str) -> list[NativeVersion]:
-        response = await self._call("list_object_versions", {"Prefix": prefix})
-        return [
-            NativeVersion(found["Key"], found["VersionId"], kind == "DeleteMarkers", found["IsLatest"])
-            for kind in ("Versions", "DeleteMarkers")
-            for found in response.get(kind, ())
-        ]
+        versions: list[NativeVersion] = []
+        markers: dict[str, str] = {}
+        for _ in range(REQUESTS_PER_PAGE_MAX):  # A page may be short, or even empty, although more follow.
+            response = await self._call("list_object_versions", {"Prefix": prefix, **markers})
+            versions += (
+                NativeVersion(found["Key"], found["VersionId"], kind == "DeleteMarkers", found["IsLatest"])
+                for kind in ("Versions", "DeleteMarkers")
+                for found in response.get(kind, ())
+            )
+            if not response.get("IsTruncated"):
+                return versions
+            key, version = response["NextKeyMarker"], response.get("NextVersionIdMarker")
+            following = {"KeyMarker": unquote_plus(key) if response.get("EncodingType") == "url" else key}
+            following |= {"VersionIdMarker": version} if version else {}
+            if following == markers:
+                break
+            markers = following
+        raise OriginUnavailable(f"the origin's list of the versions below {prefix} does not end")
 
     async def delete_version(self, key: str, version: str) -> None:
         await self._call("delete_object", {"Key": key, "VersionId": version})
@@ -269,6 +298,13 @@ class S3Bucket:
 
     async def close(self) -> None:
         """Do nothing: the connections belong to the transport, which all origins of a node share."""
+
+    def _body_fields(self, body: bytes, md5: str, sha256: str) -> dict[str, Any]:
+        digest = self._checksum_field(sha256) or {"ContentMD5": _base64(md5)}
+        return {"Body": body, PAYLOAD_HASH: sha256, **digest}
+
+    def _checksum_field(self, sha256: str) -> dict[str, str]:
+        return {"ChecksumSHA256": _base64(sha256)} if self._sends_checksums else {}
 
     async def _call_with_tags(self, operation: str, given: Mapping[str, Any], tags: str) -> Response:
         """Send a write with its tags, and repeat it without them if the origin refuses it.
@@ -328,7 +364,10 @@ class S3Bucket:
     ) -> Response:
         """Send a request with boto3's name and arguments, and return what boto3 would. A 404 raises `missing`."""
         model = service_model().operation_model(operation.title().replace("_", ""))
-        request = _encode(model, {"Bucket": self._location.bucket, **given})
+        rejected = self._origin.rejected_conditions  # An operator has accepted the risk of doing without them.
+        left_out = [field for field, header in _CONDITIONS.items() if f"{model.name} {header}" in rejected]
+        kept = {field: value for field, value in given.items() if field not in left_out}
+        request = _encode(model, {"Bucket": self._location.bucket, **kept})
         try:
             response = await self._send(request, is_streamed=body_bytes_max > 0)
         except NotAtOrigin as error:
@@ -358,9 +397,9 @@ class S3Bucket:
 
         try:
             return await at(tried := self._location).send(request, is_streamed=is_streamed)
-        except OriginRefused as error:
+        except OriginError as error:
             region = dict(error.reply.headers).get("x-amz-bucket-region", "")
-            if region == tried.region or not re.fullmatch(REGION, region):
+            if error.classification == "unknown" or region == tried.region or not re.fullmatch(REGION, region):
                 raise
         self._location = replace(tried, region=region)
         return await at(self._location).send(request, is_streamed=is_streamed)
@@ -389,14 +428,15 @@ def service_model() -> Any:
 def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
     if model.name == "ListObjectVersions":
         given["EncodingType"] = "url"  # XML cannot represent every key
+    sha256 = given.pop(PAYLOAD_HASH, "")
     encoded = create_serializer("rest-xml", include_validation=False).serialize_to_request(given, model)
     query = dict(parse_qsl(encoded["url_path"].partition("?")[2], keep_blank_values=True))
     query |= {name: str(value) for name, value in encoded["query_string"].items()}
     headers = {name.lower(): str(value) for name, value in encoded["headers"].items()}
     if (body := bytes(encoded["body"])) and "Body" not in given:
         headers |= content_md5(body)
-    if "ChecksumSHA256" in given:  # so that signing need not hash the body again
-        headers[PAYLOAD_HASH] = base64.b64decode(given["ChecksumSHA256"]).hex()
+    if sha256:  # so that signing need not hash the body again
+        headers[PAYLOAD_HASH] = sha256
     return OriginRequest(encoded["method"], given.get("Key"), query, headers, body, model.name, lambda: headers)
 
 
@@ -511,6 +551,10 @@ def _etag(response: Response) -> str:
 
 def _ms(moment: datetime) -> int:
     return round(moment.timestamp() * 1000)
+
+
+async def _md5(body: bytes) -> str:
+    return md5_etag(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(md5_etag, body)
 
 
 def _base64(digest: str) -> str:

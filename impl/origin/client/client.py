@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
@@ -21,6 +22,7 @@ from impl.base.errors import (
 from impl.base.requester import current_read
 from impl.origin.client.endpoints import STANDARD, Variant
 from impl.origin.client.exchange import EXCHANGE
+from impl.origin.client.fallbacks import read_with_fallbacks
 from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, bursts
 from impl.origin.client.requests import FIRST_BYTE, OriginRequest, signed
 from impl.origin.client.responses import OriginResponse, check_stored, failure_of, not_from_s3, receive
@@ -61,11 +63,17 @@ class OriginClient:
             OriginError: The request has not succeeded. responses.py explains the subclasses.
             AmberioError: Reading the request's own body has failed.
         """
-        if request.method == "HEAD" and request.key is not None:
-            return await self._head(request)
+        if request.is_read:
+            unsupported = self.link.unsupported_headers[self.origin.id]
+            return await read_with_fallbacks(partial(self._read, is_streamed=is_streamed), request, unsupported)
         response = await self._send(request, is_streamed=is_streamed)
         check_stored(request, response, has_md5_etags=self.origin.has_md5_etags)
         return response
+
+    async def _read(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
+        if request.method == "HEAD" and request.key is not None:
+            return await self._head(request)
+        return await self._send(request, is_streamed=is_streamed)
 
     async def _head(self, request: OriginRequest) -> OriginResponse:
         """Send the HEAD of an object. If it gets a 404 or is refused, raise the error that a GET gets.

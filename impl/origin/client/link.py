@@ -198,6 +198,8 @@ class OriginLink(Collector):
         self.uploads, self.downloads = TransferLimit(clock), TransferLimit(clock, has_deadlines=False)
         self.breaker = Breaker(clock)
         self.cursors = Cursors(clock)
+        self.unsupported_headers = defaultdict[str, set[str]](set)
+        """The optional headers that the origin rejects (fallbacks.py), by the id of its attachment."""
         self.outcomes = Counter[tuple[str, str]]()
         """The number of requests by their operation and their `Classification`, or "abandoned"."""
         self.times = defaultdict[str, Distribution](metrics.ORIGIN_SECONDS.series)
@@ -226,7 +228,7 @@ class OriginLink(Collector):
     def request(self, operation: str, *, shows_absence: bool = True) -> Iterator[None]:
         """Count and time the request that the block sends, and update the origin's health from its outcome.
 
-        If `shows_absence` is false, as for a HEAD, a 404 may come from a gateway and says nothing about the health.
+        If `shows_absence` is false, as for a HEAD, a 404 or a refusal may be a gateway's, and shows nothing.
         """
         began_s, outcome = self._clock.monotonic_s(), "abandoned"
         self.traffic.requests += 1
@@ -237,7 +239,7 @@ class OriginLink(Collector):
             self._note_answer()
         except OriginError as error:
             outcome = error.classification
-            if shows_absence or not isinstance(error, NotAtOrigin):
+            if shows_absence or not isinstance(error, NotAtOrigin | OriginRefused):
                 self.note_error(error, is_probe=operation == PROBE)
             raise
         finally:

@@ -1,32 +1,55 @@
 """Finds out what an origin supports, in a number of requests that does not depend on what it holds.
 
-Some stores accept a condition and do not check it, so each condition is tried where it must fail. The temporary objects
-are below the reserved prefix. No client sees them, even if they cannot be deleted afterwards.
+Some stores accept a condition and do not check it, and others reject it even if it holds. So each condition is tried
+both where it must fail and where it must succeed. The temporary objects are below the reserved prefix. No client sees
+them, even if they cannot be deleted afterwards.
 """
 
-from collections.abc import Sequence
+import dataclasses
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
+from functools import partial
 from hashlib import md5
-from typing import Final
+from typing import Final, Literal, TypeVar
 from urllib.parse import quote
 from xml.sax.saxutils import escape
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, NegativeResponse, NotAtOrigin, OriginError, OriginRefused, OriginThrottled
+from impl.base.errors import (
+    AmberioError,
+    NegativeResponse,
+    NotAtOrigin,
+    OriginChanged,
+    OriginDenied,
+    OriginError,
+    OriginRefused,
+    OriginThrottled,
+    OriginUnavailable,
+    OriginUnusable,
+)
 from impl.origin.client.client import DENIALS, OriginClient
 from impl.origin.client.link import PROBE
 from impl.origin.client.listing import read_listing
 from impl.origin.client.requests import OriginRequest, check_host, content_md5, parse, text_of
-from impl.origin.client.responses import OriginResponse
+from impl.origin.client.responses import NOT_S3, REDIRECTS, OriginResponse
 from impl.origin.definition import RESERVED, Origin
 
 KEY_START: Final = RESERVED + "probes/"
 PROBE_KEY: Final = KEY_START + "condition"
 """The key of the write that tests whether an origin still takes writes."""
+_WRITES: Final = ("PutObject", "CopyObject", "CompleteMultipartUpload")
 _BODY: Final = b"probe"
 _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
+RETRY_DELAYS_S: Final = (1.0, 2.0, 4.0)
+"""The waits after a throttled request. Some stores allow only one change of a key in a second."""
+TRIALS_MAX: Final = 3
+"""The number of times that the test is begun if the origin responds with errors such as InternalError."""
+
+Verdict = Literal["executed", "failed", "denied", "rejected"]
+"""The result of a conditional write. `failed` means that the origin reports that the condition does not hold."""
+T = TypeVar("T")
 
 
 async def region_of(client: OriginClient) -> str:
@@ -37,8 +60,10 @@ async def region_of(client: OriginClient) -> str:
     check_host(client.origin.location)
     try:
         headers = (await client.call(OriginRequest("HEAD")))[0].headers
-    except NegativeResponse as refusal:
-        headers = dict(refusal.reply.headers)
+    except OriginError as error:
+        if not isinstance(error, NegativeResponse) and error.reply.status not in REDIRECTS:
+            raise
+        headers = dict(error.reply.headers)
     return headers.get("x-amz-bucket-region") or client.origin.location.region
 
 
@@ -61,24 +86,35 @@ async def write_denial(client: OriginClient) -> OriginError | None:
 async def probe(client: OriginClient, token: str) -> Origin:
     """Test an origin with temporary objects, and return its record with the results filled in.
 
-    The test shows which conditions the origin ignores, whether it treats keys as paths, how it lists them, and whether
-    its ETags are MD5s. It also sets a missing `exclusive_since_ms`. A read-only origin is only listed.
+    The test shows which conditions the origin ignores or rejects, whether it treats keys as paths, how it lists them,
+    and whether its ETags are MD5s. It also sets a missing `exclusive_since_ms`. A read-only origin is only listed.
     `token` names the temporary objects, and must be unique.
 
     Raises:
         OriginError: The origin cannot be listed or, unless it is read-only, written.
     """
     origin = client.origin
+    listing = OriginRequest("GET", None, {"list-type": "2", "max-keys": "1", "prefix": origin.location.prefix})
     try:
-        await client.call(
-            OriginRequest("GET", None, {"list-type": "2", "max-keys": "1", "prefix": origin.location.prefix})
-        )
+        await _unthrottled(client, partial(client.call, listing))
     except NegativeResponse as refusal:
         if refusal.reply.status != 403 or origin.credentials != "anonymous":  # many public buckets cannot be listed
             raise
     if origin.is_read_only:
         return replace(origin, merges_slashes=origin.location.endpoint_url is not None)
-    trial = _Trial(client, KEY_START + token)
+    for number in range(1, TRIALS_MAX):
+        try:
+            return await _tested(client, f"{KEY_START}{token}-{number}")
+        except OriginUnavailable as error:  # The write may have happened, so the next trial needs keys of its own.
+            if error.reply.status < 500:
+                raise
+        await client.clock.sleep(RETRY_DELAYS_S[0])
+    return await _tested(client, KEY_START + token)
+
+
+async def _tested(client: OriginClient, key: str) -> Origin:
+    origin = replace(client.origin, needs_bare_etags=False)
+    trial = _Trial(dataclasses.replace(client, origin=origin), key)
     try:
         await trial.write()
         origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
@@ -86,10 +122,21 @@ async def probe(client: OriginClient, token: str) -> Origin:
             origin = replace(origin, exclusive_since_ms=await trial.modified_at_ms())
         origin = replace(origin, lists_in_order=await trial.lists_in_order())
         origin = replace(origin, omits_empty_folders=await trial.omits_empty_folders())
-        merges_slashes = not await trial.keeps_keys_apart()
-        return replace(origin, merges_slashes=merges_slashes, ignored_conditions=await trial.ignored_conditions())
+        origin = replace(origin, merges_slashes=not await trial.keeps_keys_apart())
+        origin = replace(origin, needs_bare_etags=await trial.needs_bare_etags())
+        rejected = await trial.rejected_conditions()
+        unchecked = rejected | await trial.ignored_conditions()
+        return replace(origin, ignored_conditions=tuple(sorted(unchecked)), rejected_conditions=tuple(sorted(rejected)))
     finally:
         await trial.clean_up()
+
+
+async def _unthrottled(client: OriginClient, work: Callable[[], Awaitable[T]]) -> T:
+    for delay_s in RETRY_DELAYS_S:
+        with suppress(OriginThrottled):
+            return await work()
+        await client.clock.sleep(delay_s)
+    return await work()
 
 
 class _Trial:
@@ -98,20 +145,38 @@ class _Trial:
         self._location = client.origin.location
         self._written: dict[tuple[str, str], None] = {}
         """The keys that were written, each with the id of a version or ""."""
+        self._etags: dict[str, str] = {}
+        """The ETag of the last write to each key."""
+        self._creating: dict[str, str] = {}
+        """The condition that the bucket's policy requires for a new key, if any."""
         self.key = key
         self._folder = f"{key}-order/"
-        self.etag = ""
+
+    @property
+    def etag(self) -> str:
         """The ETag of the object that `write` has made."""
+        return self._etags[self.key]
 
     async def write(self) -> None:
-        self.etag = (await self._call(_put(self.key, _BODY))).etag
+        """Write the test object, with a condition if the origin denies a write without one."""
+        try:
+            await self._call(_put(self.key, _BODY))
+        except OriginDenied:
+            self._creating = {"if-none-match": "*"}
+            if not await self.is_executed(_put(self.key, _BODY, self._creating)):
+                raise
+            if not self._client.origin.is_shared:
+                raise OriginRefused(
+                    f"its policy allows only conditional writes, but an exclusive mode needs others below {RESERVED}; "
+                    "exempt that folder from the policy, or use the mode shared"
+                ) from None
 
     async def modified_at_ms(self) -> int:
         """Return the Last-Modified of the test object, or the local time if the origin reports none.
 
         Last-Modified has whole seconds, so this waits for a second to give later writes a later time.
         """
-        response, _ = await self._client.call(OriginRequest("HEAD", self.key))
+        response = await self._call(OriginRequest("HEAD", self.key))
         await self._client.clock.sleep(1)
         with suppress(ValueError, OverflowError):
             return round(1000 * parsedate_to_datetime(response.headers.get("last-modified", "")).timestamp())
@@ -120,7 +185,7 @@ class _Trial:
     async def lists_in_order(self) -> bool:
         """Return whether the origin lists `a.b` before `a/b`. A store that walks a tree of directories may not."""
         for name in ("a/b", "b", "a.b"):  # The order of writing must not pass for the order of bytes.
-            await self._call(_put(self._folder + name, _BODY))
+            await self._call(_put(self._folder + name, _BODY, self._creating))
         return await self._listed({}) == ["a.b", "a/b", "b"]
 
     async def omits_empty_folders(self) -> bool:
@@ -144,12 +209,13 @@ class _Trial:
             except NotAtOrigin:
                 continue
             except OriginError as error:
-                if not 300 <= error.reply.status < 500 or isinstance(error, OriginThrottled):
+                is_refused = 300 <= error.reply.status < 500 or error.reply.code == NOT_S3
+                if not is_refused or isinstance(error, OriginThrottled):
                     raise
             return False
-        if await self.is_executed(self._copy(aliases[1], self.key + "-copy", {})):
+        if await self.is_executed(self._copy(aliases[1], self.key + "-copy", self._creating)):
             return False
-        is_accepted = await self.is_executed(_put(aliases[1], b"other"))
+        is_accepted = await self.is_executed(_put(aliases[1], b"other", self._creating))
         await self.is_executed(OriginRequest("DELETE", aliases[1]))
         await self.is_executed(self._batch_delete(aliases[1:]))
         is_intact = await self.is_executed(OriginRequest("GET", self.key, headers={"if-match": f'"{self.etag}"'}))
@@ -157,62 +223,112 @@ class _Trial:
             await self.write()
         return is_accepted and is_intact
 
-    async def ignored_conditions(self) -> tuple[str, ...]:
+    async def needs_bare_etags(self) -> bool:
+        """Return whether a true If-Match succeeds only without quotes. If so, the rest of the test sends none."""
+        quoted = self._client
+        if await self._verdict("PutObject", self.key, "If-Match", self.etag) != "failed":
+            return False
+        self._client = dataclasses.replace(quoted, origin=replace(quoted.origin, needs_bare_etags=True))
+        if await self._verdict("PutObject", self.key, "If-Match", self.etag) == "executed":
+            return True
+        self._client = quoted
+        return False
+
+    async def rejected_conditions(self) -> set[str]:
+        """Return the conditions with which a write fails although they hold. A denial says nothing about them."""
+        verdicts = {}
+        for operation in _WRITES:
+            key = f"{self.key}-true-{operation}"
+            verdicts[f"{operation} If-None-Match"] = await self._verdict(operation, key, "If-None-Match")
+            if key not in self._etags:
+                await self._call(_put(key, _BODY, self._creating))
+            verdicts[f"{operation} If-Match"] = await self._verdict(operation, key, "If-Match", self._etags[key])
+        verdicts["DeleteObject If-Match"] = await self._verdict("DeleteObject", key, "If-Match", self._etags[key])
+        return {name for name, verdict in verdicts.items() if verdict in ("failed", "rejected")}
+
+    async def ignored_conditions(self) -> set[str]:
         """Return the conditions that a write passes although they do not hold, on an object or on a missing key."""
         ignored = set()
-        for operation in ("PutObject", "CopyObject", "CompleteMultipartUpload"):
+        for operation in _WRITES:
             missing = f"{self.key}-{operation}"
             for key, name in ((self.key, "If-None-Match"), (self.key, "If-Match"), (missing, "If-Match")):
-                if await self._writes(operation, key, {name.lower(): _OTHER_ETAG if name == "If-Match" else "*"}):
+                if await self._verdict(operation, key, name) == "executed":
                     ignored.add(f"{operation} {name}")
         await self.is_executed(self._batch_delete([self.key], f"<ETag>{_OTHER_ETAG}</ETag>"))
         if not await self.is_executed(OriginRequest("GET", self.key)):
             ignored.add("DeleteObjects If-Match")
             await self.write()
-        if await self.is_executed(OriginRequest("DELETE", self.key, headers={"if-match": _OTHER_ETAG})):
+        if await self._verdict("DeleteObject", self.key, "If-Match") == "executed":
             ignored.add("DeleteObject If-Match")
-        return tuple(sorted(ignored))
+        return ignored
 
     async def is_executed(self, request: OriginRequest) -> bool:
         try:
             await self._call(request)
-        except NegativeResponse as refusal:
-            if refusal.reply.status in (429, 503):
-                raise
+        except OriginThrottled:
+            raise
+        except NegativeResponse:
             return False
         return True
 
     async def clean_up(self) -> None:
-        for key, version in self._written:
-            with suppress(AmberioError):  # the key may not delete, or the bucket has a default retention
-                query = {"versionId": version} if version else {}
-                response, _ = await self._client.call(OriginRequest("DELETE", key, query))
+        for key, version in list(self._written):
+            try:
+                response = await self._call(OriginRequest("DELETE", key, {"versionId": version} if version else {}))
                 if not version and response.headers.get("x-amz-delete-marker") == "true":  # Versioning is suspended.
-                    await self._client.call(OriginRequest("DELETE", key, {"versionId": "null"}))
+                    await self._call(OriginRequest("DELETE", key, {"versionId": "null"}))
+            except OriginThrottled:  # The retries of each further key would take as long.
+                return
+            except AmberioError:  # The key may not delete, or the bucket has a default retention.
+                continue
 
     async def _listed(self, arguments: dict[str, str]) -> list[str]:
         """Return the names in the test's folder, in the origin's order."""
         prefix = self._location.prefix + self._folder
         query = {"list-type": "2", "encoding-type": "url", "prefix": prefix, **arguments}
-        _, document = await self._client.call(OriginRequest("GET", None, query))
+        document = (await self._call(OriginRequest("GET", None, query))).document
         return [name.removeprefix(prefix) for name in read_listing(document).names]
 
-    async def _writes(self, operation: str, key: str, condition: dict[str, str]) -> bool:
+    async def _verdict(self, operation: str, key: str, header: str, etag: str = _OTHER_ETAG) -> Verdict:
+        """Send a write with the condition `header`, and return what the origin has made of it.
+
+        Throttling and conflicts show nothing. The write is then repeated, and raises OriginThrottled in the end.
+        """
+        condition = {"if-match": '"' + etag.strip('"') + '"'} if header == "If-Match" else {"if-none-match": "*"}
+        try:
+            await _unthrottled(self._client, partial(self._write_once, operation, key, condition))
+        except (OriginChanged, NotAtOrigin):
+            return "failed"
+        except OriginDenied:
+            return "denied"
+        except OriginUnusable:
+            raise
+        except OriginRefused:
+            return "rejected"
+        return "executed"
+
+    async def _write_once(self, operation: str, key: str, condition: dict[str, str]) -> None:
         if operation == "PutObject":
-            return await self.is_executed(_put(key, b"other", condition))
-        if operation == "CopyObject":
-            return await self.is_executed(self._copy(self.key, key, condition))
-        upload = {
-            "uploadId": text_of("UploadId", (await self._client.call(OriginRequest("POST", key, {"uploads": ""})))[1])
-        }
+            await self._call_once(_put(key, b"other", condition))
+        elif operation == "CopyObject":
+            await self._call_once(self._copy(self.key, key, condition))
+        elif operation == "DeleteObject":
+            await self._call_once(OriginRequest("DELETE", key, headers=condition))
+        else:
+            await self._upload_once(key, condition)
+
+    async def _upload_once(self, key: str, condition: dict[str, str]) -> None:
+        _, created = await self._client.call(OriginRequest("POST", key, {"uploads": ""}))
+        upload = {"uploadId": text_of("UploadId", created)}
         try:
             sent = OriginRequest("PUT", key, upload | {"partNumber": "1"}, content_md5(b"part"), b"part")
             part = f'<Part><PartNumber>1</PartNumber><ETag>"{(await self._client.call(sent))[0].etag}"</ETag></Part>'
             document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
-            return await self.is_executed(OriginRequest("POST", key, upload, condition, document))
-        finally:
-            with suppress(AmberioError):  # it was completed
+            await self._call_once(OriginRequest("POST", key, upload, condition, document))
+        except OriginError:
+            with suppress(AmberioError):
                 await self._client.call(OriginRequest("DELETE", key, upload))
+            raise
 
     def _copy(self, source: str, key: str, condition: dict[str, str]) -> OriginRequest:
         named = quote(f"{self._location.bucket}/{self._location.prefix}{source}")
@@ -225,16 +341,28 @@ class _Trial:
         return OriginRequest("POST", None, {"delete": ""}, content_md5(document), document)
 
     async def _call(self, request: OriginRequest) -> OriginResponse:
-        """Send a request, and note the objects and the delete markers that it has made."""
-        response, document = await self._client.call(request)
+        return await _unthrottled(self._client, partial(self._call_once, request))
+
+    async def _call_once(self, request: OriginRequest) -> OriginResponse:
+        """Send a request, and note the objects and the delete markers that it has made, or may have made."""
+        try:
+            response, document = await self._client.call(request)
+        except OriginUnavailable as error:
+            if request.creates_etag and request.key and error.reply.status:
+                self._written[request.key, ""] = None
+            raise
+        if request.is_read:
+            return response
         if request.key is None:
             for entry in parse(document).iterfind("Deleted[DeleteMarkerVersionId]"):
                 key = entry.findtext("Key", "").removeprefix(self._location.prefix)
                 if key.startswith(RESERVED):
                     self._written[key, entry.findtext("DeleteMarkerVersionId", "")] = None
-        elif not request.is_read:
-            version = response.headers.get("x-amz-version-id", "")
-            self._written[request.key, "" if version == "null" else version] = None
+            return response
+        version = response.headers.get("x-amz-version-id", "")
+        self._written[request.key, "" if version == "null" else version] = None
+        if request.creates_etag:
+            self._etags[request.key] = text_of("ETag", document).strip('"') or response.etag
         return response
 
 

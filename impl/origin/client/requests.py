@@ -22,6 +22,7 @@ from impl.origin.definition import AccessKey, Location, Origin
 
 OBJECT_BYTES_MAX: Final = 2**60
 PAYLOAD_HASH: Final = "x-amz-content-sha256"
+ACCEPT_ENCODING: Final = "accept-encoding"
 FIRST_BYTE: Final = "bytes=0-0"
 """The range of a GET that is sent in place of a HEAD, because only a response with a body explains a 404."""
 SSE: Final = "x-amz-server-side-encryption"
@@ -31,6 +32,9 @@ ELEMENTS_MAX: Final = 100_000
 TEXT_CHARS_MAX: Final = 16 * 1024
 """The maximum length of a value in an origin's document. The parsers of numbers and dates are not linear."""
 DEPTH_MAX: Final = 16
+_CHECKSUMS: Final = frozenset(
+    ("x-amz-trailer", *(f"x-amz-checksum-{name}" for name in ("crc32", "crc32c", "crc64nvme", "sha1", "sha256")))
+)
 _ROOT: Final = re.compile(rb"<(\w+)")
 
 
@@ -82,6 +86,10 @@ def signed(
         url += "?" + "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
     headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: "UNSIGNED-PAYLOAD", **request.headers}
     headers |= required_headers(request, location)
+    if request.method == "PUT" and request.creates_etag and not _CHECKSUMS.isdisjoint(headers):
+        headers.pop("content-md5", None)  # Some stores refuse a body with two digests.
+    if origin.needs_bare_etags and not request.is_read and "if-match" in headers:
+        headers["if-match"] = headers["if-match"].strip('"')
     if exchange_id := EXCHANGE.get():
         headers[HEADER] = quote(exchange_id)
     if isinstance(request.body, bytes) and PAYLOAD_HASH not in request.headers:
@@ -98,7 +106,8 @@ def with_signature(request: HttpRequest, key: AccessKey | None, service: str, re
         return request
     headers = {**request.headers, "x-amz-date": f"{datetime.fromtimestamp(now_ms // 1000, UTC):%Y%m%dT%H%M%SZ}"}
     headers |= {"x-amz-security-token": key.session_token} if key.session_token else {}
-    headers["authorization"] = _authorization(request.method, request.url, headers, key, service, region)
+    covered = {name: value for name, value in headers.items() if name != ACCEPT_ENCODING}  # Gateways rewrite that one.
+    headers["authorization"] = _authorization(request.method, request.url, covered, key, service, region)
     return msgspec.structs.replace(request, headers=headers)
 
 

@@ -9,8 +9,9 @@ A request to an origin ends in one of four ways, which `OriginError.classificati
 - An *outage* leaves a request without a usable response, and certainly without effect: OriginUnavailable.
 - An *unknown outcome* is the same for a write that was sent, and so may take effect: OriginOutcomeUnknown.
 
-An origin may be behind gateways that respond in its place. A 404 is therefore an answer only if it has an error
-document of S3. The response to a HEAD has no document, so `OriginClient` confirms its 404 with a GET.
+An origin may be behind gateways that respond in its place. A status such as 403 or 404 therefore counts only if it has
+an error document of S3, and is an outage otherwise. The response to a HEAD has no document, so `OriginClient` confirms
+its error with a GET.
 
 The codes are from the list of error responses in the S3 API reference, and from MinIO's cmd/api-errors.go.
 """
@@ -24,6 +25,7 @@ from typing import Final, TypeVar
 
 from impl.base.errors import (
     NotAtOrigin,
+    ObjectArchived,
     ObjectRefused,
     OriginChanged,
     OriginCorrupted,
@@ -40,8 +42,9 @@ from impl.base.errors import (
     RangeNotAtOrigin,
 )
 from impl.base.request_scope import parsed
+from impl.base.s3_errors import S3Error
 from impl.origin.client.link import KEY_CODES, OriginLink, bursts
-from impl.origin.client.requests import OBJECT_BYTES_MAX, SSE, OriginRequest, root_of, text_of
+from impl.origin.client.requests import ACCEPT_ENCODING, OBJECT_BYTES_MAX, SSE, OriginRequest, root_of, text_of
 from impl.origin.client.transport import HttpResponse, TransportError
 from impl.origin.validation import is_etag
 from impl.protocol.lineage import is_md5
@@ -72,6 +75,7 @@ BY_CODE: Final[Mapping[str, type[OriginError]]] = {
     "NoSuchUpload": NotAtOrigin,
     "PreconditionFailed": OriginChanged,
     "InvalidRange": RangeNotAtOrigin,
+    "InvalidObjectState": ObjectArchived,
     "BadDigest": OriginCorrupted,
     "InvalidDigest": OriginCorrupted,
     "XAmzContentSHA256Mismatch": OriginCorrupted,
@@ -95,7 +99,8 @@ BY_CODE: Final[Mapping[str, type[OriginError]]] = {
     "NoSuchBucket": OriginUnusable,
 }
 BY_STATUS: Final[Mapping[int, type[OriginError]]] = {
-    **dict.fromkeys((301, 307, 401, 403), OriginDenied),
+    401: OriginUnusable,
+    403: OriginDenied,
     404: NotAtOrigin,
     408: OriginUnavailable,
     412: OriginChanged,
@@ -106,7 +111,14 @@ BY_STATUS: Final[Mapping[int, type[OriginError]]] = {
 """The error for each HTTP status, used if a response has no error code (as for HEAD) or one that BY_CODE lacks."""
 _CUSTOMER_KEY: Final = SSE + "-customer-key"
 _SUCCESSES: Final = (200, 201, 202, 204, 206)
-_LATE_STATUSES: Final = {"PreconditionFailed": 412, "ConditionalRequestConflict": 409, "InvalidPart": 400}
+REDIRECTS: Final = (301, 307)
+"""The statuses with which S3 names another endpoint. The request was not executed."""
+NOT_S3: Final = "NotS3"
+"""The `OriginReply.code` of a response that no S3 store would send."""
+_SELF_EXPLANATORY: Final = (*REDIRECTS, 405, 412, 416, 429)
+"""The statuses below 500 that need no error document, since they state neither an absence nor a permission."""
+_LATE_STATUSES: Final = {error.code: error.status for error in S3Error.__subclasses__() if 400 <= error.status < 500}
+"""The HTTP status that each error code stands for if it follows a 200. Any other code leaves the outcome unknown."""
 _CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
 """The error code that is assumed for each HTTP status if the response has no body."""
 _OF_ERRORS: Final = (
@@ -146,6 +158,14 @@ class OriginResponse:
     def etag(self) -> str:
         """The ETag without quotes; "" if there is none."""
         return self.headers.get("etag", "").strip('"')
+
+    @property
+    def is_decompressed(self) -> bool:
+        """Whether the store has decompressed the object, so that the size or the ETag is not that of the body."""
+        if self.status != 200 or not self._request.reads_object or ACCEPT_ENCODING in self._request.headers:
+            return False
+        is_transformed = self.etag.startswith("W/") or self.headers.get("warning", "").startswith("214")
+        return is_transformed or (bool(self.etag) and "content-length" not in self.headers)
 
     def extent(self) -> tuple[range, int]:
         """Return the range of the object's bytes that this response covers, and the size of the whole object.
@@ -236,8 +256,12 @@ async def receive(request: OriginRequest, response: OriginResponse, *, is_stream
     """Return a response if it is a success, and otherwise raise the OriginError that it stands for.
 
     If `is_streamed` is true, the body of a success is an object, which the caller must read or close. Any other body
-    is read here into `response.document`, up to DOCUMENT_BYTES_MAX.
+    is read here into `response.document`, up to DOCUMENT_BYTES_MAX. A response that has been decompressed is returned
+    closed, for `fallbacks.py` to ask again.
     """
+    if response.is_decompressed:
+        response.close()
+        return response
     is_success = response.status in _SUCCESSES or (response.status == 304 and request.is_read)
     if response.status in _SUCCESSES and request.reads_object:
         response.extent()  # It raises an error unless the sizes are valid.
@@ -277,13 +301,11 @@ def check_stored(request: OriginRequest, response: OriginResponse, *, has_md5_et
         )
 
 
-def not_from_s3(request: OriginRequest) -> OriginUnavailable:
-    """Return the error for a response that no S3 store would send, such as a gateway's own page."""
-    return failure_of(
-        request,
-        "the origin's response is not one of S3",
-        "its answers are not those of S3; is there a proxy in between?",
-    )
+def not_from_s3(request: OriginRequest, status: int = 0) -> OriginUnavailable:
+    """Return the error for a response that no S3 store would send, such as a gateway's own page with this `status`."""
+    detail = f"its answers are not those of S3{f' (status {status})' if status else ''}; is there a proxy in between?"
+    reply = OriginReply(code=NOT_S3, message=detail, is_relayed=request.is_relayed)
+    return _unavailable(request, "the origin's response is not one of S3", reply, was_sent=True)
 
 
 def failure_of(request: OriginRequest, text: str, detail: str = "", *, was_sent: bool = True) -> OriginUnavailable:
@@ -305,25 +327,30 @@ def _unavailable(request: OriginRequest, text: str, reply: OriginReply, *, was_s
 
 
 def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], document: bytes) -> OriginError:
-    if status == 404 and request.method != "HEAD" and not (root_of(document) == "Error" and text_of("Code", document)):
-        return not_from_s3(request)
-    code = text_of("Code", document) or _CODES.get(status, f"Status{status}")
+    has_document = root_of(document) == "Error" and bool(text_of("Code", document))
+    if not has_document and status < 500 and status not in _SELF_EXPLANATORY and request.method != "HEAD":
+        return not_from_s3(request, status)
+    code = text_of("Code", document) if has_document else _CODES.get(status, f"Status{status}")
     kind = _kind_of(request, status, code)
-    if kind in (OriginRefused, OriginDenied) and 400 <= status < 500 and not text_of("Code", document):
+    if kind in (OriginRefused, OriginDenied) and status < 500 and not has_document:
         kind = OriginUnusable
     # the message of a denial may name the cluster's credentials
     message = "" if kind in (OriginDenied, OriginUnusable) or status == 403 else text_of("Message", document)
+    if kind is ObjectArchived:
+        message = "the object is in an archival storage class at the origin; restore it there"
     shown = tuple((name, headers[name]) for name in _OF_ERRORS if name in headers)
     reply = OriginReply(status, code, message, shown, request.is_relayed)
     text = f"the origin answers {status} {code}" + ("" if request.is_relayed else f" to {request.operation}")
     if kind is OriginUnavailable:
-        return _unavailable(request, text, reply, was_sent=True)
+        return _unavailable(request, text, reply, was_sent=status not in REDIRECTS)
     if request.is_relayed:
         return kind(message or text, reply)
     return kind(f"{text}: {message}" if message else text, reply)
 
 
 def _kind_of(request: OriginRequest, status: int, code: str) -> type[OriginError]:
+    if status in (401, 429):  # Stores differ in the codes that they send with these.
+        return BY_STATUS[status]
     if status == 503 and (BY_CODE.get(code) is OriginThrottled or request.method == "HEAD"):
         return OriginThrottled  # the response to a HEAD has no code, and nearly every 503 of S3 is SlowDown
     if status == 404 and code not in BY_CODE and request.query.keys() <= {"versionId"}:

@@ -10,6 +10,7 @@ import pytest
 from impl.base.environment import RealClock
 from impl.base.errors import (
     NotAtOrigin,
+    ObjectArchived,
     ObjectRefused,
     OriginChanged,
     OriginCorrupted,
@@ -51,9 +52,17 @@ RESPONSES = (
     (403, "RequestTimeTooSkewed", OriginUnusable),
     (400, "ExpiredToken", OriginUnusable),
     (403, "InvalidAccessKeyId", OriginUnusable),
-    (400, "", OriginUnusable),
-    (403, "", OriginUnusable),
-    (301, "PermanentRedirect", OriginDenied),
+    (400, "", OriginUnavailable),
+    (403, "", OriginUnavailable),
+    (407, "", OriginUnavailable),
+    (401, "Unauthorized", OriginUnusable),
+    (429, "ServiceUnavailable", OriginThrottled),
+    (403, "InvalidObjectState", ObjectArchived),
+    (200, "EntityTooSmall", OriginRefused),
+    (200, "NoSuchUpload", NotAtOrigin),
+    (200, "AccessDenied", OriginDenied),
+    (200, "ConditionalRequestConflict", OriginThrottled),
+    (200, "SlowDown", OriginUnavailable),
     (500, "NoSuchKey", OriginUnavailable),
     (200, "InternalError", OriginUnavailable),
     (200, "PreconditionFailed", OriginChanged),
@@ -106,6 +115,11 @@ def test_a_response_has_one_meaning_except_that_a_failed_write_has_an_unknown_ou
         assert type(error_of(write, refusal(status, code))) is (
             OriginOutcomeUnknown if kind is OriginUnavailable else kind
         )
+
+
+@pytest.mark.parametrize("status", [301, 307])
+def test_a_redirect_is_an_outage_without_effect(status: int) -> None:
+    assert error_of(OriginRequest("PUT", "k"), refusal(status, "PermanentRedirect")).classification == "outage"
 
 
 @pytest.mark.parametrize("status", [200, 404])

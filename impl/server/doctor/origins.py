@@ -61,7 +61,11 @@ async def _check_store(name: str, client: OriginClient) -> list[Finding]:
         return [ORIGINS("error", text, _remedy(refusal, origin, region)), its_clock]
     except OriginUnavailable as error:
         text = f"{subject} fails during a test: {client.link.traffic.trouble or error}"
-        return [ORIGINS("error", text, "check the store, and any proxy in front of it"), its_clock]
+        remedy = "check the store, and any proxy in front of it"
+        return [
+            ORIGINS("error", text, remedy if region == origin.location.region else f"use the region {region}"),
+            its_clock,
+        ]
     return [_check_conditions(subject, origin, found), its_clock]
 
 

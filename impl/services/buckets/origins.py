@@ -333,6 +333,7 @@ class Attachments:
             origin,
             credentials="environment",
             ignored_conditions=(),
+            rejected_conditions=(),
             merges_slashes=False,
             has_md5_etags=False,
             exclusive_since_ms=clock.now_ms() if is_new else origin.exclusive_since_ms,
@@ -525,6 +526,8 @@ def _failed_test(origin: Origin, error: OriginError) -> AmberioError:
     if error.status == 503 and not isinstance(error, OriginRefused):
         remedy = "; check the endpoint" if error.reply != OriginReply() else ""
         return OriginUnavailable(f"{where} cannot be reached: {error.detail}{remedy}")
+    if not error.reply.status:
+        return InvalidArgument(f"{where} cannot be used: {error}")
     remedy = "check its name and the credentials"
     if isinstance(error, OriginDenied) and not origin.is_read_only:
         remedy += "; if they may only read, attach it read-only"

@@ -61,6 +61,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.BadEnvelope: ErrorCode("BadEnvelope", 502),
     node.NewerFormat: ErrorCode("NewerFormat", 502),
     node.OriginDenied: ErrorCode("AccessDenied", 403),
+    node.ObjectArchived: ErrorCode("InvalidObjectState", 403),
     node.NotAtOrigin: ErrorCode("NoSuchKey", 404),
     node.OriginConflict: ErrorCode("OriginConflict", 409),
 }

@@ -52,6 +52,7 @@ DEFAULT_ENDPOINT: Final = "https://simulated"
 HEAD_BYTES: Final = 500
 """The bandwidth that the line and the headers of a request or a response take on a limited link."""
 _META: Final = "x-amz-meta-"
+_DIGESTS: Final = {"content-md5": "md5", "x-amz-checksum-sha256": "sha256"}
 
 
 class SimTransport:
@@ -299,9 +300,9 @@ class _Request:
 
     def _put(self, upload: str) -> Response:
         body, label = self._body, self._label()
-        # stricter than S3: a shipment must have a checksum
-        checksum = self._headers.get("x-amz-checksum-sha256", "" if DIGEST_NAME in label.metadata else None)
-        if checksum is not None and base64.b64decode(checksum) != hashlib.sha256(body).digest():
+        digests = {name: self._headers[header] for header, name in _DIGESTS.items() if header in self._headers}
+        is_wrong = any(base64.b64decode(value) != hashlib.new(name, body).digest() for name, value in digests.items())
+        if is_wrong or (DIGEST_NAME in label.metadata and not digests):  # Unlike in S3, a shipment must have a digest.
             raise BucketFailure(400, "BadDigest")
         if source := unquote(self._headers.get("x-amz-copy-source", "")).removeprefix("/").partition("/")[2]:
             about = self._bucket.head_object(source)
