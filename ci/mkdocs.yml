@@ -57,6 +57,7 @@ nav:
       - Cache and protect data:
           - Cache a cloud bucket: operate/cache.md
           - Pin data for outages: operate/pins.md
+          - Providers: operate/providers.md
           - Keep a cache fresh with events: operate/cache-events.md
           - Write through or back to an origin: operate/origins.md
           - Recover a lost site: operate/recovery.md

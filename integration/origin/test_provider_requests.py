@@ -1,0 +1,133 @@
+"""The test at attachment, and the client's single requests, against stores that differ from S3 as providers do."""
+
+from collections.abc import Callable, Sequence
+from itertools import count
+from typing import Any, cast
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+
+from impl.base.errors import OriginRefused, OriginThrottled, OriginUnavailable
+from impl.origin.client.probe import probe
+from impl.origin.client.requests import OriginRequest
+from impl.origin.client.transport import HttpRequest
+from impl.origin.shared.lists import WITH_RESTORE_STATUS
+from impl.origin.shared.misses import describe
+from integration.origin.test_untrusted_responses import Store
+from tracegen.amberio.cluster.origin.providers import NO_KMS_DECRYPT, PROFILES, REQUIRED_CONDITIONS, ProviderStore, Rule
+from tracegen.amberio.cluster.scripting import xml
+from tracegen.amberio.cluster.sim.transport import respond
+from tracegen.backends.origin_flaws import StoreRequest
+from tracegen.backends.origin_responses import s3_error
+from tracegen.core.cluster import Response
+
+IF_MATCH_OF_WRITES = ("CompleteMultipartUpload If-Match", "CopyObject If-Match", "PutObject If-Match")
+
+
+def store_with(profile: Sequence[Rule], **known: Any) -> Store:
+    def execute(request: StoreRequest) -> Response:
+        return respond(store.content, HttpRequest(request.method, request.target, request.headers, b""), request.body)
+
+    store = Store(**known)
+    provider = ProviderStore(profile, execute, store.client.clock.monotonic_s)
+    store.deviate = lambda it: provider.respond(StoreRequest(it.method, it.url, it.headers, cast(bytes, it.body)))
+    return store
+
+
+@pytest.mark.parametrize("provider", PROFILES)
+def test_the_probe_finds_what_each_provider_does_with_conditions_and_leaves_nothing_behind(provider: str) -> None:
+    store, delete = store_with(PROFILES[provider]), ("DeleteObject If-Match",)
+    found = store.run(probe(store.client, "token"))
+    assert found.needs_bare_etags == (provider == "ceph")
+    assert found.rejected_conditions == (delete if provider == "aws_before_september_2025" else ())
+    assert found.ignored_conditions == (delete if provider == "minio" else found.rejected_conditions)
+    assert not store.content.objects and not store.content.uploads
+
+
+@pytest.mark.parametrize("refusal", [s3_error(412, "PreconditionFailed"), s3_error(501, "NotImplemented")])
+def test_a_store_that_fails_true_conditions_is_unsafe(refusal: Response) -> None:
+    store = Store(lambda it: refusal if it.method in ("PUT", "POST") and "if-match" in it.headers else it)
+    found = store.run(probe(store.client, "token"))
+    assert found.rejected_conditions == found.ignored_conditions == IF_MATCH_OF_WRITES
+    assert not found.needs_bare_etags
+
+
+def test_a_store_that_ignores_an_etag_without_quotes_is_unsafe() -> None:
+    store = Store(lambda it: s3_error(412, "PreconditionFailed") if _has_quoted_condition(it) else it)
+    store.flaw = "write_ignores_if_match"
+    assert store.run(probe(store.client, "token")).ignored_conditions == IF_MATCH_OF_WRITES
+
+
+def _has_quoted_condition(request: HttpRequest) -> bool:
+    return request.method in ("PUT", "POST") and '"' in request.headers.get("if-match", "")
+
+
+@pytest.mark.parametrize("error", [s3_error(409, "ConditionalRequestConflict"), s3_error(500, "InternalError")])
+def test_one_error_at_any_point_does_not_change_what_the_probe_finds(error: Response) -> None:
+    def probed(failing: int) -> tuple[Store, tuple[str, ...]]:
+        numbers = count()
+        store = Store(lambda it: error if "if-match" in it.headers and next(numbers) == failing else it)
+        store.flaw = "delete_ignores_if_match"
+        return store, store.run(probe(store.client, "token")).ignored_conditions
+
+    for failing in range(13):
+        store, ignored = probed(failing)
+        assert ignored == ("DeleteObject If-Match",) and not store.content.objects
+
+
+def test_a_conflict_that_never_ends_fails_the_probe() -> None:
+    store = Store(lambda it: s3_error(409, "ConditionalRequestConflict") if "if-none-match" in it.headers else it)
+    with pytest.raises(OriginThrottled):
+        store.run(probe(store.client, "token"))
+
+
+def test_a_policy_that_requires_conditions_suits_shared_mode() -> None:
+    store = store_with([REQUIRED_CONDITIONS])
+    found = store.run(probe(store.client, "token"))
+    assert (found.ignored_conditions, found.merges_slashes, found.lists_in_order) == ((), False, True)
+
+
+def test_a_policy_that_requires_conditions_is_named_as_the_obstacle_to_an_exclusive_mode() -> None:
+    store = store_with([REQUIRED_CONDITIONS], mode="write_back")
+    with pytest.raises(OriginRefused, match="only conditional writes"):
+        store.run(probe(store.client, "token"))
+    assert not store.content.objects
+
+
+def test_an_optional_header_that_the_store_has_rejected_is_not_sent_again() -> None:
+    store = store_with(PROFILES["s3proxy"])
+    for _ in range(3):
+        store.run(store.client.call(OriginRequest("GET", None, {"list-type": "2"}, WITH_RESTORE_STATUS)))
+    assert store.requests == 4
+
+
+def test_a_head_needs_no_permission_to_decrypt() -> None:
+    store = store_with([NO_KMS_DECRYPT])
+    etag = store.run(store.bucket.put("site/k", b"body"))
+    assert store.run(describe(store.client, "k")).etag == etag
+
+
+def _pages_of_versions(following: Callable[[int], int]) -> Store:
+    """Return a store with the versions 0 to 2 of a key, which lists one in each page."""
+
+    def page(request: HttpRequest) -> Response:
+        query = parse_qs(urlsplit(request.url).query)
+        number = int(query.get("version-id-marker", ["0"])[0])
+        assert not number or query["key-marker"] == ["a b"]
+        listed = xml(Version=xml(Key="a+b", VersionId=number, IsLatest="false"), EncodingType="url")
+        more = xml(IsTruncated=str(number < 2).lower(), NextKeyMarker="a+b", NextVersionIdMarker=following(number))
+        return Response(200, {}, xml(ListVersionsResult=listed + more).encode())
+
+    return Store(page)
+
+
+def test_all_versions_are_listed_although_pages_are_short() -> None:
+    store = _pages_of_versions(lambda number: number + 1)
+    versions = store.run(store.bucket.native.list_versions("a b"))
+    assert [(each.key, each.id) for each in versions] == [("a b", "0"), ("a b", "1"), ("a b", "2")]
+
+
+def test_a_list_of_versions_that_does_not_advance_is_an_outage() -> None:
+    store = _pages_of_versions(lambda _: 1)
+    with pytest.raises(OriginUnavailable, match="does not end"):
+        store.run(store.bucket.native.list_versions("a b"))

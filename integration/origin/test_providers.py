@@ -1,0 +1,143 @@
+"""A simulated node works in every mode with the profile of each provider, and takes no proxy's page for an answer."""
+
+import asyncio
+import base64
+import gzip
+import zlib
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from impl.origin.client.transport import HttpRequest
+from integration.simulation.scripted import simulated
+from tracegen.amberio.cluster.origin.providers import PROFILES, ProviderStore, Rule
+from tracegen.amberio.cluster.origin.s3 import BUCKET, location
+from tracegen.amberio.cluster.scripting import texts, xml
+from tracegen.amberio.cluster.sim.transport import respond
+from tracegen.amberio.scenarios.scenario import KEY_PREFIX, OriginShape
+from tracegen.amberio.targets.incidents.origin import ONE
+from tracegen.amberio.targets.incidents.site import IncidentSite
+from tracegen.backends.origin_flaws import StoreRequest
+from tracegen.core.cluster import ExistingObject, Response
+
+PREFIX = f"{KEY_PREFIX}photos/"
+MIB = 1024 * 1024
+COMPRESSED = gzip.compress(b"a line of a log\n" * 500)
+UNSAFE = ("minio", "aws_before_september_2025")
+"""The profiles that do not check all conditions of shipments."""
+
+
+@dataclass
+class Photos:
+    """The bucket `photos` of a simulated node, and the store behind it."""
+
+    site: IncidentSite
+    store: ProviderStore
+
+    async def must(self, status: int, method: str, key: str, body: bytes = b"", **headers: str) -> Response:
+        return await self.site.client.must(status, method, f"/photos/{key}", body, **headers)
+
+    async def at_origin(self) -> dict[str, bytes]:
+        await asyncio.sleep(30)
+        return {key.removeprefix("photos/"): body for key, (_, body) in self.site.archived().items()}
+
+    async def evict(self, key: str) -> None:
+        await self.site.operator.call("admin:EvictCache", bucket="photos", prefix=key)
+
+
+def play(home: Path, profile: Sequence[Rule], script: Callable[[Photos], Awaitable[None]], **settings: Any) -> None:
+    async def attach_and_play(site: IncidentSite) -> None:
+        def execute(request: StoreRequest) -> Response:
+            sent = HttpRequest(request.method, request.target, request.headers, b"")
+            return respond(site.origin.fake_bucket, sent, request.body)
+
+        async def serve(request: HttpRequest, body: bytes) -> Response:
+            return store.respond(StoreRequest(request.method, request.url, request.headers, body))
+
+        store = ProviderStore(profile, execute, asyncio.get_running_loop().time)
+        site.cluster.transports["n1"].serve = serve
+        site.origin.hold([ExistingObject(PREFIX + "log", COMPRESSED, "text/plain", {"content-encoding": "gzip"})])
+        await site.operator.attach("photos", **location(PREFIX), **settings)
+        await site.operator.await_transfer("photos")
+        await script(Photos(site, store))
+
+    simulated(attach_and_play, home, ONE, OriginShape("s3", "write_through", scope="bucket", request_lifetime_s=900))
+
+
+def crc32(body: bytes) -> dict[str, str]:
+    return {"x-amz-checksum-crc32": base64.b64encode(zlib.crc32(body).to_bytes(4)).decode()}
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_back", pytest.param("write_through", marks=pytest.mark.gate)])
+@pytest.mark.parametrize("provider", PROFILES)
+def test_objects_are_written_replaced_read_listed_and_deleted(provider: str, mode: str, tmp_path: Path) -> None:
+    metadata = {f"x-amz-meta-field{number:02}": "v" * 50 for number in range(28)}
+    parts = (b"1" * 5 * MIB, b"2" * 4 * MIB)
+    # Where a store refuses a client's checksum, a shared bucket must relay that refusal.
+    checksum = {} if provider in ("b2", "s3proxy") else crc32(b"old")
+
+    async def script(photos: Photos) -> None:
+        await photos.must(200, "PUT", "a", b"old", **checksum)
+        await photos.must(200, "PUT", "gone", b"x")
+        await photos.must(200, "PUT", "labelled", b"x", **metadata)
+        assert await photos.at_origin() == {"a": b"old", "gone": b"x", "labelled": b"x", "log": COMPRESSED}
+
+        etag = (await photos.must(200, "HEAD", "a")).headers[b"etag"].decode()
+        await photos.must(412, "PUT", "a", b"wrong", **{"if-match": '"0123456789abcdef0123456789abcdef"'})
+        await photos.must(200, "PUT", "a", b"new", **{"if-match": etag})
+        await photos.must(204, "DELETE", "gone")
+        (upload,) = texts(await photos.must(200, "POST", "big?uploads"), "UploadId")
+        listed = ""
+        for number, part in enumerate(parts, 1):
+            sent = await photos.must(200, "PUT", f"big?partNumber={number}&uploadId={upload}", part)
+            listed += xml(Part=xml(PartNumber=number, ETag=sent.headers[b"etag"].decode()))
+        await photos.must(200, "POST", f"big?uploadId={upload}", xml(CompleteMultipartUpload=listed).encode())
+        expected = {"a": b"new", "big": b"".join(parts), "labelled": b"x", "log": COMPRESSED}
+        assert await photos.at_origin() == expected
+        assert photos.site.origin.uploads == 0
+
+        if mode != "shared":
+            await photos.evict("big")
+        await asyncio.sleep(61)  # Cached entries expire.
+        for key, body in expected.items():
+            assert (await photos.must(200, "GET", key)).body == body
+        assert (await photos.must(206, "GET", "log", range="bytes=1-4")).body == COMPRESSED[1:5]
+        assert metadata.keys() <= {name.decode() for name in (await photos.must(200, "HEAD", "labelled")).headers}
+        await photos.must(404, "GET", "gone")
+        assert texts(await photos.site.client.must(200, "GET", "/photos?list-type=2"), "Key") == sorted(expected)
+
+    unsafe = {"accepts_ignored_conditions": True} if provider in UNSAFE and mode != "shared" else {}
+    play(tmp_path, PROFILES[provider], script, mode=mode, **unsafe)
+
+
+def test_an_object_that_the_origin_has_archived_is_reported_as_such_until_it_is_restored(tmp_path: Path) -> None:
+    body = b"x" * 200_000
+
+    async def script(photos: Photos) -> None:
+        await photos.must(200, "PUT", "old", body)
+        await photos.evict("old")
+        photos.store.archived.add(f"/{BUCKET}/{PREFIX}old")
+        assert texts(await photos.must(403, "GET", "old"), "Code") == ["InvalidObjectState"]
+        photos.store.archived.clear()
+        assert (await photos.must(200, "GET", "old")).body == body
+
+    play(tmp_path, PROFILES["aws"], script, mode="write_through")
+
+
+@pytest.mark.parametrize("status", [301, 403, 404, 407])
+def test_stale_objects_are_served_while_a_proxy_responds_in_place_of_the_origin(status: int, tmp_path: Path) -> None:
+    async def page(request: HttpRequest, body: bytes) -> Response:
+        return Response(status, {b"content-type": b"text/html"}, b"<html><h1>Blocked</h1></html>")
+
+    async def script(photos: Photos) -> None:
+        await photos.must(200, "GET", "log")
+        photos.site.cluster.transports["n1"].serve = page
+        for method in ("HEAD", "GET"):
+            await asyncio.sleep(61)
+            await photos.must(200, method, "log")
+            await photos.must(503, method, "unknown")
+
+    play(tmp_path, (), script, serves_stale=True)
