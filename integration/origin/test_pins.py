@@ -186,6 +186,37 @@ async def test_every_node_releases_replaced_and_deleted_bodies(edge: Edge) -> No
     await edge.check_outage()
 
 
+@on(THREE, "shared")
+async def test_an_old_version_is_served_in_an_outage_until_the_new_one_is_held(edge: Edge) -> None:
+    await edge.pin()
+    await edge.settled()
+    await edge.admin("ChangeOrigin", download_bytes_per_s=16 * KIB)
+    old = dict(edge.bodies)
+    edge.put_at_origin(MIB, "p/a")
+    await asyncio.sleep(2 * INTERVAL_S)
+    expect("whether the pin is ready", (await edge.status())["is_ready"], False)
+    await edge.pin()
+    await edge.site.operator.restart("n1")
+    await Edge(edge.site, old).check_outage()
+    edge.site.origin.faults.outage = None
+    await edge.admin("ChangeOrigin", download_bytes_per_s=0)
+    await asyncio.sleep(6 * INTERVAL_S)
+    await edge.settled()
+    expect("the copies", (await edge.admin("GetCacheStatus"))["pinned_bytes"] // (100 * KIB), 2 * (10 + 3 * 2))
+    await edge.check_outage()
+
+
+@on(ONE, "shared")
+async def test_a_new_version_that_does_not_fit_beside_the_old_one_displaces_it(edge: Edge) -> None:
+    edge.put_at_origin(2 * MIB, "p/a")
+    await edge.pin()
+    await edge.settled()
+    edge.put_at_origin(2 * MIB, "p/a")
+    await asyncio.sleep(2 * INTERVAL_S)
+    await edge.settled()
+    await edge.check_outage()
+
+
 @on(ONE)
 async def test_a_pin_that_outgrows_the_cache_keeps_what_it_has_and_spares_other_pins(edge: Edge) -> None:
     edge.put_at_origin(MIB, "q/kept")

@@ -105,7 +105,8 @@ class PinStatus(Readiness, frozen=True):
     """The settings of a pin, whether it is ready for an outage of its origin, and what it lacks.
 
     `is_fetching` is true while the cluster has something left to try. `objects` and `size_bytes` count the objects
-    below the pin, and the `missing_` fields those that lack a copy or metadata. `reasons` is empty if the pin is ready.
+    below the pin, and the `missing_` fields those that lack a copy or metadata. `unfetched_bytes` is the part of
+    those that the cluster has yet to fetch, and can. `reasons` is empty if the pin is ready.
     `compared_ms` is the time since which all keys have been compared with the origin, or null if some are unknown.
     `reserved_bytes` is the space that the pin has reserved on each node. `warning` is set if the bucket's TTL would end
     the service in an outage.

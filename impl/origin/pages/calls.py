@@ -236,6 +236,7 @@ class Readiness(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int = 0
     missing_objects: int = 0
     missing_bytes: int = 0
+    unfetched_bytes: int = 0
     reasons: list[str] = []
     compared_ms: int | None = None
 

@@ -6,13 +6,14 @@ derives it from what the nodes have, in *rounds*:
 
     poll     ask each node which pinned keys have changed there since the last round
     survey   for each changed *segment* of keys, ask each node for its entries and blocks, and release surplus blocks
-    repair   supply what is lacking (repair.py)
+    repair   begin to supply what is lacking (repair.py), which goes on during later rounds (supplies.py)
 
 So an unchanged pin costs one small call for each node in a round, and a write costs the survey of one segment. The
 maintainer has no durable state, and nothing breaks if two run at once. After a restart, it surveys all keys.
 
 A second task compares the pin with the origin. It only updates the index, where the next round finds the changes. A
-slow origin therefore cannot delay the report that a pin is ready.
+slow origin therefore cannot delay the report that a pin is ready. If an outage could still serve a replaced object, the
+index gets the new version only once that is held (`Source.refresh`).
 """
 
 import asyncio
@@ -35,10 +36,11 @@ from impl.origin.definition import Pin
 from impl.origin.pages.calls import Key, PinCalls, PinReport, PollPin, Readiness
 from impl.origin.pins.repair import Lack, Repair, is_addressable, single_keys
 from impl.origin.pins.sources import CurrentObject, Source, listing
+from impl.origin.pins.supplies import Supplies, Turns
 from impl.origin.pins.survey import Placement, Survey, Surveyor
 from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import UNKNOWN_AGE_S, Freshness
-from impl.protocol.key_ranges import KeyRange, below
+from impl.protocol.key_ranges import KeyRange, below, only
 from impl.protocol.pins import keys_of
 
 EVERY_S: Final = 1.0
@@ -78,6 +80,7 @@ class _Segment:
     size_bytes: int = 0
     missing_objects: int = 0
     missing_bytes: int = 0
+    unfetched_bytes: int = 0
     reasons: dict[str, tuple[int, str]] = field(default_factory=dict)
     can_repair: bool = False
     can_copy: bool = False
@@ -86,7 +89,9 @@ class _Segment:
     failures: int = 0
     retry_at_s: float = 0.0
 
-    def summarise(self, lacks: Sequence[Lack]) -> None:
+    def summarise(self, survey: Survey, lacks: Sequence[Lack]) -> None:
+        wanted = (lack.found for lack in lacks if lack.found and not lack.is_blocked and not lack.found.is_written)
+        self.unfetched_bytes = sum(max(found.size_bytes - survey.held_bytes(found), 0) for found in wanted)
         self.missing_objects = len(lacks)
         self.missing_bytes = sum(lack.found.size_bytes for lack in lacks if lack.found)
         self.reasons = _counted((lack.reason, (1, lack.key)) for lack in lacks)
@@ -112,7 +117,7 @@ class Maintainer(Job):
         name: Key,
         pin: Pin,
         source_of: Callable[[Key], Awaitable[Source]],
-        turns: asyncio.Semaphore,
+        turns: Turns,
     ) -> None:
         self._clock = context.clock
         self._advanced = context.settings.advanced
@@ -122,7 +127,8 @@ class Maintainer(Job):
         self._name = name
         self.pin = pin
         self._source_of = source_of
-        self._turns = turns
+        self._supplies = Supplies[Lack](turns)
+        self._successors: dict[str, CurrentObject] = {}
         self._segments = [_Segment(keys) for keys in keys_of(pin.prefix)]
         self._reports: dict[str, PinReport] = {}
         self._silent_since_s: dict[str, float] = {}
@@ -173,9 +179,7 @@ class Maintainer(Job):
             self._trouble = ""
             changed = await self._survey_changes(surveyor, repair)
             repair.until_s = asyncio.get_running_loop().time() + REPAIR_S
-            for segment in (*changed, *self._segments):
-                if self._is_due(segment) and not repair.is_over:
-                    await self._repair(segment, surveyor, repair)
+            await self._repair([*changed, *self._segments], surveyor, repair)
             if repair.is_over or any(segment.is_changed for segment in self._segments):
                 self._is_wanted.set()
         except AmberioError as error:
@@ -184,6 +188,10 @@ class Maintainer(Job):
         if self._latest.is_ready:
             self._trace.report(self._id, self._name)
         this_round.set_result(self._latest)
+
+    async def close(self) -> None:
+        await super().close()
+        await self._supplies.close()
 
     async def _until_wanted(self) -> None:
         await self._clock.sleep(PAUSE_S)
@@ -225,9 +233,8 @@ class Maintainer(Job):
 
         limit, page_bytes = self._advanced.job_page_rows, self._advanced.cache_page_bytes
         surveyor = Surveyor(self._calls, self._trace, self._id, source, self._name, term, nodes, limit, page_bytes)
-        return surveyor, Repair(
-            self._calls, source, placement, self._name, self._reports, free_bytes, self._refusals, self._turns
-        )
+        lasting = self._refusals, self._successors, self._supplies
+        return surveyor, Repair(self._calls, source, placement, self._name, self._reports, free_bytes, *lasting)
 
     async def _survey_changes(self, surveyor: Surveyor, repair: Repair) -> list[_Segment]:
         """Survey all changed segments, and return them. Neighbours that have become small are joined."""
@@ -249,6 +256,11 @@ class Maintainer(Job):
         if survey.keys != segment.keys:
             insort(self._segments, _Segment(KeyRange(survey.keys.stop, segment.keys.stop)), key=_start_of)
             segment.keys = survey.keys
+        suspects = {*survey.index.suspect}
+        awaited = {found.key: found.body for found in survey.objects if found.key in suspects}
+        for key, successor in [*self._successors.items()]:
+            if key in survey.keys and awaited.get(key, successor.body) == successor.body:
+                del self._successors[key]  # The origin's state has been published, by the pin or for a client.
         await repair.release(survey)
         lacks, segment.wanted_bytes = repair.lacks(survey)
         if segment.keys.start.startswith(self.pin.prefix):
@@ -258,26 +270,36 @@ class Maintainer(Job):
         else:  # The key `a` is not below the pin `a/`, so the origin's policy may well protect it.
             lacks = [lack for lack in lacks if not repair.refusal_of(lack)]
             self._is_folder_an_object = bool(survey.objects) and repair.source.origin.merges_slashes
-        segment.summarise(lacks)
+        segment.summarise(survey, lacks)
         segment.is_changed = False
-        self._suspects |= dict.fromkeys(survey.index.suspect[: SUSPECTS_MAX - len(self._suspects)])
+        unasked = [key for key in survey.index.suspect if key not in self._successors]
+        self._suspects |= dict.fromkeys(unasked[: SUSPECTS_MAX - len(self._suspects)])
         return survey, lacks
 
     def _is_due(self, segment: _Segment) -> bool:
         may_succeed = segment.can_copy if self._outage() else segment.can_repair
         return may_succeed and segment.retry_at_s <= self._clock.monotonic_s()
 
-    async def _repair(self, segment: _Segment, surveyor: Surveyor, repair: Repair) -> None:
-        survey, lacks = await self._survey(segment, surveyor, repair)
-        tried = [lack for lack in lacks if not lack.is_blocked and (lack.is_local or not self._outage())]
-        supplied, missing = repair.supplied, len(lacks)
-        await repair.supply(survey, tried, self._advanced.job_concurrency)
-        failed = {lack.key: lack for lack in tried if lack.has_failed}
-        _, lacks = await self._survey(segment, surveyor, repair)  # Only a survey is evidence (spec: MayReport).
-        segment.summarise([failed.get(lack.key, lack) for lack in lacks])
-        has_advanced = repair.supplied > supplied or segment.missing_objects < missing or not missing
-        segment.failures = 0 if has_advanced else segment.failures + 1
-        segment.retry_at_s = self._clock.monotonic_s() + _retry_s(segment.failures)
+    async def _repair(self, segments: Sequence[_Segment], surveyor: Surveyor, repair: Repair) -> None:
+        """Begin to supply what the due segments lack, wait for that until the round is over, and survey the results."""
+        begun: set[str] = set()
+        for segment in segments:
+            if segment.keys.start not in begun and self._is_due(segment) and not repair.is_over:
+                begun.add(segment.keys.start)
+                survey, lacks = await self._survey(segment, surveyor, repair)
+                tried = [lack for lack in lacks if not lack.is_blocked and (lack.is_local or not self._outage())]
+                await repair.supply(survey, tried)
+        await self._supplies.wait(repair.until_s)
+        for segment in [one for one in self._segments if self._supplies.has_any(one.keys)]:
+            results, missing = self._supplies.take_results(segment.keys), segment.missing_objects
+            failed = {lack.key: lack for lack in results if lack.has_failed}
+            survey, lacks = await self._survey(
+                segment, surveyor, repair
+            )  # Only a survey is evidence (spec: MayReport).
+            segment.summarise(survey, [failed.get(lack.key, lack) for lack in lacks])
+            has_advanced = not results or any(lack.supplied for lack in results) or len(lacks) < max(missing, 1)
+            segment.failures = 0 if has_advanced else segment.failures + 1
+            segment.retry_at_s = self._clock.monotonic_s() + _retry_s(segment.failures)
 
     async def _follow_origin(self) -> None:
         """Ask the origin about suspect keys, and list the prefix if that is due."""
@@ -289,8 +311,8 @@ class Maintainer(Job):
         is_due = is_old or (any(segment.is_unlisted for segment in listed) and not self._is_full())
         self._comparisons *= is_due
         if self._suspects:
-            suspects, self._suspects = list(self._suspects), {}
-            await each(partial(self._confirm, await self._source_of(self._name)), suspects)
+            await each(partial(self._confirm, await self._source_of(self._name)), list(self._suspects))
+            self._is_wanted.set()
         if is_due and now_s - self._compared_s >= min(2 ** min(self._comparisons, 20), self.pin.interval_s):
             try:
                 await self._compare(await self._source_of(self._name))
@@ -303,8 +325,11 @@ class Maintainer(Job):
     async def _confirm(self, source: Source, key: str) -> None:
         with suppress(AmberioError):  # The entry still serves, and the next survey of its segment finds it again.
             name, confirmed = replace(self._name, key=key), Freshness(source.origin.ttl_s)
-            if is_addressable(source, key) and not await self._cache.index.get(name, confirmed):
-                await source.refresh(key)
+            is_due = is_addressable(source, key) and not await self._cache.index.get(name, confirmed)
+            if is_due and (successor := await source.refresh(key)):
+                self._successors[key] = successor
+                self._listed.append(only(key))
+        del self._suspects[key]
 
     async def _compare(self, source: Source) -> None:
         self._refusals.clear()
@@ -330,6 +355,7 @@ class Maintainer(Job):
         needs_origin = any(one.can_repair for one in segments) or (is_unlisted and may_list)
         why_unlisted = "no space for the listing" if self._is_full() else error or "not listed yet"
         may_be_hidden = self._is_folder_an_object and not (objects or is_changed or is_unlisted)
+        is_asking = bool(self._suspects or self._successors) and not self._outage()
         reasons = [
             self._trouble or (is_changed and _UNCHECKED),
             *(f"{node} does not answer" for node in self._silent_since_s),
@@ -341,6 +367,8 @@ class Maintainer(Job):
             ),
             needs_origin and self._outage() and f"the origin is unavailable: {self._outage()}",
         ]
+        if is_asking and not any(reasons):
+            reasons, needs_origin = ["some keys may have changed at the origin, which is being asked"], True
         age_s = now_s - min(one.compared_s for one in segments)
         return Readiness(
             is_ready=not any(reasons),
@@ -349,6 +377,7 @@ class Maintainer(Job):
             size_bytes=sum(one.size_bytes for one in segments),
             missing_objects=sum(one.missing_objects for one in segments),
             missing_bytes=sum(one.missing_bytes for one in segments),
+            unfetched_bytes=sum(one.unfetched_bytes for one in segments),
             reasons=[reason for reason in reasons if reason],
             compared_ms=self._clock.now_ms() - round(1000 * age_s)
             if 0 <= age_s < UNKNOWN_AGE_S and not is_unlisted

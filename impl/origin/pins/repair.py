@@ -2,22 +2,24 @@
 
 import asyncio
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from impl.base.concurrency import CONCURRENCY, each
-from impl.base.errors import AmberioError, NotReady
+from impl.base.errors import AmberioError, NotReady, ReplacedMeanwhile
 from impl.origin.definition import is_reserved
 from impl.origin.disk.file import held_size_bytes
 from impl.origin.pages.calls import HoldBlock, Key, PinCalls, PinReport, ReleaseBlocks
 from impl.origin.pins.sources import CurrentObject, Source
-from impl.origin.pins.survey import Placement, Survey
+from impl.origin.pins.supplies import Supplies
+from impl.origin.pins.survey import Copies, Placement, Survey
 
 REFUSALS_MAX: Final = 10_000
 NOT_FETCHED: Final = "not fetched yet"
 NOT_COPIED: Final = "not copied to enough nodes yet"
+REPLACED: Final = "replaced at the origin; the old version is kept until the new one is fetched"
 DISPUTED: Final = "not known to all replicas of the index, so the origin must be asked again"
 
 
@@ -30,7 +32,9 @@ class Lack:
         reason: The explanation for the operator.
         is_blocked: Whether trying again is useless until something changes.
         is_local: Whether the cluster may be able to supply it without the origin.
+        is_successor: Whether `found` is a new version that the index does not have yet (`Source.refresh`).
         has_failed: Whether `reason` is the error of an attempt.
+        supplied: The number of blocks that the attempt has copied.
     """
 
     key: str
@@ -38,7 +42,9 @@ class Lack:
     reason: str
     is_blocked: bool = False
     is_local: bool = False
+    is_successor: bool = False
     has_failed: bool = False
+    supplied: int = 0
 
 
 @dataclass
@@ -49,9 +55,9 @@ class Repair:
         reports: The response of each node to this round's poll.
         free_bytes: The space that the pin has left on each node that responds.
         refusals: For each key that the origin has refused since the last comparison, its object and the reason.
-        turns: The limit on concurrent lookups and blocks.
-        until_s: The time, on the event loop's clock, after which no further request is begun.
-        supplied: The number of blocks that have been copied.
+        successors: The new version of each key whose old version is kept for now.
+        supplies: The fetches and copies that are under way, also from earlier rounds.
+        until_s: The time, on the event loop's clock, after which no further key is begun.
     """
 
     calls: PinCalls
@@ -61,9 +67,9 @@ class Repair:
     reports: Mapping[str, PinReport]
     free_bytes: dict[str, int]
     refusals: dict[str, tuple[CurrentObject | None, str]]
-    turns: asyncio.Semaphore
+    successors: dict[str, CurrentObject]
+    supplies: Supplies[Lack]
     until_s: float = math.inf
-    supplied: int = 0
 
     @property
     def is_over(self) -> bool:
@@ -72,7 +78,7 @@ class Repair:
 
     async def release(self, survey: Survey) -> None:
         """Make the nodes release their surplus blocks (spec: Release). Raises NotReady if a node fails."""
-        surplus = survey.surplus(self.placement)
+        surplus = survey.surplus(self.placement, self.successors)
         calls = {node: ReleaseBlocks(self.pin, self.reports[node].poll, blocks) for node, blocks in surplus.items()}
         for node, reason in (await self.calls.ask_each(calls, type(None)))[1].items():
             raise NotReady(f"{node} has not released its surplus blocks: {reason}")
@@ -82,25 +88,30 @@ class Repair:
     def lacks(self, survey: Survey) -> tuple[list[Lack], dict[str, int]]:
         """Return the keys that lack something, and for each full node the least free space that would help.
 
-        An object is begun only if all of it fits. The space goes to the first objects.
+        An object is begun only if all of it fits. The space goes to the first objects. A new version that does not fit
+        beside its old one waits while another object's replacement will free space, and otherwise displaces it.
         """
         lacks = {key: Lack(key, None, DISPUTED) for key in single_keys(survey, self.source)}
-        free_bytes, wanted_bytes = dict(self.free_bytes), dict[str, int]()
-        for found in survey.objects:
-            needed = survey.lacking_bytes(found, self.placement)
-            if not (needed or found.needs_lookup or found.key in survey.unheld):
+        promised, wanted_bytes, is_replacing = self.supplies.promised_bytes(survey.keys), dict[str, int](), False
+        free_bytes = {node: size - promised[node] for node, size in self.free_bytes.items()}
+        for found in (self.successors.get(each.key, each) for each in survey.objects):
+            needed, is_successor = survey.lacking_bytes(found, self.placement), found.key in self.successors
+            if not (needed or found.needs_lookup or found.key in survey.unheld or is_successor):
                 continue
             full = {node: size for node, size in needed.items() if size > free_bytes.get(node, size)}
             if found.key in survey.unheld:
                 full.setdefault(survey.unheld[found.key], 1)
-            if full:
+            if is_successor and not (full and is_replacing):
+                lack = Lack(found.key, found, REPLACED, is_successor=True)
+                if not self.refusal_of(lack):
+                    free_bytes, is_replacing = {node: size - needed[node] for node, size in free_bytes.items()}, True
+            elif full:
                 wanted_bytes |= {node: min(size, wanted_bytes.get(node, size)) for node, size in full.items()}
                 lack = Lack(found.key, found, f"no space on {min(full)}", is_blocked=True)
             elif not found.needs_lookup and needed.keys().isdisjoint(free_bytes):
                 lack = Lack(found.key, found, f"a copy belongs on {min(needed)}, which is silent", is_blocked=True)
             else:
-                is_written = found.head is not None and not found.head.is_imported
-                is_local = not found.needs_lookup and (is_written or bool(survey.extents_of(found)))
+                is_local = not found.needs_lookup and (found.is_written or bool(survey.extents_of(found)))
                 lack = Lack(found.key, found, NOT_COPIED if is_local else NOT_FETCHED, is_local=is_local)
                 if not self.refusal_of(lack):
                     free_bytes = {node: size - needed[node] for node, size in free_bytes.items()}
@@ -111,60 +122,81 @@ class Repair:
                 lack.reason, lack.is_blocked = reason, True
         return list(lacks.values()), wanted_bytes
 
-    async def supply(self, survey: Survey, lacks: list[Lack], concurrency: int) -> None:
-        """Try to fetch or copy what these keys lack. If that fails for a key, its `Lack` records the error."""
-        waiting = iter(sorted(lacks, key=lambda lack: not lack.is_local))
-
-        async def work() -> None:
-            while not self.is_over and (lack := next(waiting, None)):
-                try:
-                    await self._supply(survey, lack)
-                except AmberioError as error:
-                    lack.reason, lack.is_blocked, lack.has_failed = str(error), error.status != 503, True
-                    if lack.is_blocked and len(self.refusals) < REFUSALS_MAX:
-                        self.refusals[lack.key] = lack.found, lack.reason
-
-        await asyncio.gather(*(work() for _ in lacks[:concurrency]))
+    async def supply(self, survey: Survey, lacks: list[Lack]) -> None:
+        """Begin to fetch or copy what these keys lack, as far as `supplies` has room before the round is over."""
+        for lack in sorted(lacks, key=lambda lack: not lack.is_local):
+            if lack.key not in self.supplies:
+                if not await self.supplies.has_room(self.until_s, is_local=lack.is_local):
+                    return
+                needed = survey.lacking_bytes(lack.found, self.placement) if lack.found else Counter[str]()
+                await self.supplies.begin(lack.key, needed, partial(self._attempt, survey, lack, needed))
 
     def refusal_of(self, lack: Lack) -> str:
         """Return the reason with which the origin has refused a key since the last comparison, or ""."""
         found, reason = self.refusals.get(lack.key, (None, ""))
         return reason if found == lack.found else ""
 
-    async def _supply(self, survey: Survey, lack: Lack) -> None:
-        found = lack.found
+    async def _attempt(self, survey: Survey, lack: Lack, needed: Counter[str]) -> Lack:
+        """Supply what a key lacks, and return its `Lack`, which then records any error."""
+        try:
+            await self._supply(survey, lack, needed)
+        except AmberioError as error:
+            lack.reason, lack.is_blocked, lack.has_failed = str(error), error.status != 503, True
+            if isinstance(error, ReplacedMeanwhile):
+                self.successors.pop(lack.key, None)
+            if lack.is_blocked and len(self.refusals) < REFUSALS_MAX:
+                self.refusals[lack.key] = lack.found, lack.reason
+        return lack
+
+    async def _supply(self, survey: Survey, lack: Lack, needed: Counter[str]) -> None:
+        found, turns = lack.found, self.supplies.turns
         if found is None:
-            async with self.turns:
+            async with turns:
                 await self.source.refresh(lack.key)
         elif found.needs_lookup:
-            async with self.turns:
+            async with turns:
                 found = await self.source.look_up(found)
         if found is None or found.body is None:
             return
-        needed = survey.lacking_bytes(found, self.placement)
-        if any(size > self.free_bytes.get(node, size) for node, size in needed.items()):
-            return  # The lookup has shown a larger object.
-        lacking = list(survey.lacking(found, self.placement).items())
-        for first in range(0, len(lacking), CONCURRENCY):
-            if first and self.is_over:
-                return
-            await each(partial(self._copy, found), lacking[first : first + CONCURRENCY])
+        lacking_bytes = survey.lacking_bytes(found, self.placement)  # The lookup may have shown a larger object.
+        if all(size <= self.free_bytes.get(node, size) for node, size in lacking_bytes.items()):
+            await self._copy_all(lack, found, survey.lacking(found, self.placement), needed)
+        if lack.is_successor:
+            async with turns:
+                await self.source.refresh(lack.key, found.body)
+            self.successors.pop(lack.key, None)
 
-    async def _copy(self, found: CurrentObject, block: tuple[range, Sequence[str]]) -> None:
-        """Read a block, and have some nodes hold it (spec: Gain). Silent nodes are skipped."""
-        span, nodes = block[0], [node for node in block[1] if node in self.free_bytes]
-        if not nodes:
-            return
+    async def _copy_all(self, lack: Lack, found: CurrentObject, copies: Copies, needed: Counter[str]) -> None:
+        """Copy blocks, each as soon as it has a turn, until one fails. Silent nodes are skipped."""
+        turns, errors = self.supplies.turns, list[AmberioError]()
+
+        async def copy(span: range, nodes: Sequence[str]) -> None:
+            try:
+                await self._copy(found, span, nodes)
+            except AmberioError as error:
+                errors.append(error)
+            else:
+                lack.supplied += 1
+                needed.subtract(dict.fromkeys(nodes, held_size_bytes(found.key, len(span))))
+
+        async with asyncio.TaskGroup() as group:
+            for span, holders in copies.items():
+                if not errors and (nodes := [node for node in holders if node in self.free_bytes]):
+                    await turns.take()
+                    group.create_task(copy(span, nodes)).add_done_callback(lambda _: turns.give_back())
+        if errors:
+            raise errors[0]
+
+    async def _copy(self, found: CurrentObject, span: range, nodes: Sequence[str]) -> None:
+        """Read a block, and have some nodes hold it (spec: Gain)."""
         assert found.body is not None
-        async with self.turns:
-            call = HoldBlock(found.body, span.start, await self.source.read(found, span))
-            refusals, failures = await self.calls.ask_each(dict.fromkeys(nodes, call), str)
+        call = HoldBlock(found.body, span.start, await self.source.read(found, span))
+        refusals, failures = await self.calls.ask_each(dict.fromkeys(nodes, call), str)
         for node in nodes:
             self.free_bytes[node] -= held_size_bytes(found.key, len(span))
         for node, reason in (refusals | failures).items():
             if reason:
                 raise NotReady(f"{node} cannot hold it: {reason}")
-        self.supplied += 1
 
 
 def single_keys(survey: Survey, source: Source) -> list[str]:

@@ -1,7 +1,6 @@
 """The operations on pins, and the job that runs the maintainers of those pins for which this node comes first."""
 
-import asyncio
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -18,10 +17,11 @@ from impl.origin.access import OriginAccess
 from impl.origin.definition import Origin, Pin
 from impl.origin.disk.pins import BLOCKS_SHARE
 from impl.origin.exclusive.tiering import Tiering
-from impl.origin.pages.calls import FindParts, Key, PinCall, PinCalls, PinReport, PollPin, Readiness, ReportPin
+from impl.origin.pages.calls import Body, FindParts, Key, PinCall, PinCalls, PinReport, PollPin, Readiness, ReportPin
 from impl.origin.pins.holder import PinHolder
 from impl.origin.pins.maintainer import EVERY_S, Maintainer
 from impl.origin.pins.sources import CurrentObject, ExclusiveSource, SharedSource, Source, listing
+from impl.origin.pins.supplies import Turns
 from impl.origin.pins.survey import Placement, Survey, Surveyor
 from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import Page, partition_of
@@ -30,6 +30,8 @@ from impl.protocol.pins import Agreement
 
 METADATA_BYTES: Final = 1024
 """The space that a pin reserves for an object's entry and register, in addition to several copies of its key."""
+TURNS_MAX: Final = 128
+"""The maximum number of lookups and blocks that the pins of a bucket have under way on one node."""
 
 
 class Pins(Job):
@@ -45,7 +47,7 @@ class Pins(Job):
         self._trace = PinTrace(origins.cache.trace, origins.cache.pages)
         self.holder = PinHolder(context, origins.cache, self._trace)
         self._maintainers: dict[Key, Maintainer] = {}
-        self._turns = defaultdict[str, asyncio.Semaphore](partial(asyncio.Semaphore, self._advanced.job_concurrency))
+        self._turns: dict[str, Turns] = {}
         self._is_closed = False
         self.tasks = (BackgroundTask("pins", self.run_pass, self._until_due, waits_first=True),)
 
@@ -93,10 +95,8 @@ class Pins(Job):
         Returns:
             The reason for each key that could not be read without the origin, and the next `start`, or None at the end.
         """
-        source, term, keys = await self._source_of(prefix), await self._cache.index.term(), below(prefix.key)
-        sizes = self._advanced.job_page_rows, self._advanced.cache_page_bytes
-        surveyor = Surveyor(self._calls, self._trace, None, source, prefix, term, self._calls.live_nodes(), *sizes)
-        survey = await surveyor.survey(KeyRange(max(start, keys.start), keys.stop))
+        keys = below(prefix.key)
+        survey = await self._survey(prefix, KeyRange(max(start, keys.start), keys.stop))
         missing = {each.start.rstrip("\0"): "the listing from here on is not cached" for each in survey.index.unknown}
         for found in survey.objects:
             if (found.needs_lookup and not found.is_partial) or not await self._has_bytes(survey, found):
@@ -147,7 +147,7 @@ class Pins(Job):
 
     def _maintainer(self, name: Key, pin: Pin) -> Maintainer:
         if name not in self._maintainers:
-            turns = self._turns[name.bucket]
+            turns = self._turns.setdefault(name.bucket, Turns(partial(self._width, name.bucket)))
             self._maintainers[name] = Maintainer(
                 self._context, self._cache, self._calls, self._trace, name, pin, self._source_of, turns
             )
@@ -155,10 +155,31 @@ class Pins(Job):
         self._maintainers[name].pin = pin
         return self._maintainers[name]
 
+    def _width(self, bucket: str) -> int:
+        """Return enough turns that each node has twice as many fetches queued as its link admits."""
+        queued = 2 * self._cache.origins.link(bucket).downloads.limit * len(self._calls.nodes())
+        return max(min(queued, TURNS_MAX), self._advanced.job_concurrency)
+
+    async def _survey(self, prefix: Key, keys: KeyRange) -> Survey:
+        source, term = await self._source_of(prefix), await self._cache.index.term()
+        sizes = self._advanced.job_page_rows, self._advanced.cache_page_bytes
+        surveyor = Surveyor(self._calls, self._trace, None, source, prefix, term, self._calls.live_nodes(), *sizes)
+        return await surveyor.survey(keys)
+
+    async def _held(self, prefix: Key, keys: KeyRange) -> dict[str, Body]:
+        """Return, by key, the current bodies in a range of which every block is held."""
+        held: dict[str, Body] = {}
+        while keys.start < keys.stop:
+            survey = await self._survey(prefix, keys)
+            whole = (each for each in survey.objects if survey.held_bytes(each) == each.size_bytes)
+            held |= {each.key: each.body for each in whole if each.body and (each.is_partial or not each.needs_lookup)}
+            keys = KeyRange(survey.keys.stop, keys.stop)
+        return held
+
     async def _source_of(self, name: Key) -> Source:
         origin = await self._cache.origins.of(name.bucket)
         if origin and origin.id == name.origin_id and origin.is_shared:
-            return SharedSource(self._cache.shared(name.bucket, origin))
+            return SharedSource(self._cache.shared(name.bucket, origin), partial(self._held, name))
         route = await self._tiering.resolver.route(f"{name.bucket}/")
         if (tier := self._tiering.lookup.known.tier_of(route)) is None or tier.id != name.origin_id or route.transfer:
             raise NotReady(f"the objects of {name.bucket} are being transferred; wait until that has ended")

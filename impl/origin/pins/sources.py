@@ -1,9 +1,11 @@
 """The part of pins that depends on the bucket's mode: which objects are current, and where their bytes come from."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Protocol
+
+from msgspec.structs import replace
 
 from impl.base.environment import Clock
 from impl.base.errors import OriginConflict, ReplacedMeanwhile
@@ -12,6 +14,7 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket.interface import ListOptions
 from impl.origin.client.client import patiently
+from impl.origin.client.exchange import in_exchange
 from impl.origin.definition import Origin
 from impl.origin.exclusive.fetcher import body_of as body_of_head
 from impl.origin.exclusive.lookup import decides
@@ -23,9 +26,9 @@ from impl.origin.exclusive.tiering import Tiering
 from impl.origin.pages.calls import Body, Key, Refresh, Wanted
 from impl.origin.pages.pages import Pages
 from impl.origin.shared.bucket import SharedBucket
-from impl.origin.shared.misses import body_of
-from impl.protocol.cache import ANY_AGE, Page, PageQuery
-from impl.protocol.key_ranges import KeyRange, next_key
+from impl.origin.shared.misses import body_of, describe, observation_of
+from impl.protocol.cache import ABSENT, ANY_AGE, Description, Fact, Observation, Page, PageQuery
+from impl.protocol.key_ranges import KeyRange, next_key, only
 from impl.protocol.pins import Agreement
 from impl.protocol.versions import has_history
 
@@ -51,6 +54,11 @@ class CurrentObject(NamedTuple):
     is_partial: bool = False
 
     @property
+    def is_written(self) -> bool:
+        """Whether a client has written the object in an exclusive mode, so that its replicas may have the body."""
+        return self.head is not None and not self.head.is_imported
+
+    @property
     def held_bytes(self) -> int:
         """The size of one copy of the blocks that a pin must hold. Before a lookup, it is the listed size."""
         return self.body.size_bytes if self.body else self.size_bytes if self.needs_lookup else 0
@@ -71,8 +79,13 @@ class Source(Protocol):
     async def list_origin(self, query: PageQuery, max_age_s: float) -> Page:
         """List a page at the origin, and publish it. A listing that began up to `max_age_s` ago may be continued."""
 
-    async def refresh(self, key: str) -> None:
-        """Ask the origin about one key, and publish the response."""
+    async def refresh(self, key: str, fetched: Body | None = None) -> CurrentObject | None:
+        """Ask the origin about one key, and publish the response, unless it shows a *successor*, which is returned.
+
+        A successor is a new version of an object whose old version an outage could still serve. Publishing it would end
+        that, so the key is only marked as suspect, here and in `list_origin`. The pin then fetches the successor, and
+        calls this method with its body as `fetched`. Clients are not delayed: a suspect key makes them ask the origin.
+        """
 
     async def look_up(self, found: CurrentObject) -> CurrentObject | None:
         """Fetch the metadata of an object, and return the object as it is now, or None if it is gone or unknown."""
@@ -95,9 +108,13 @@ async def listing(source: Source, prefix: str, clock: Clock) -> AsyncIterator[tu
 
 @dataclass(frozen=True)
 class SharedSource:
-    """The `Source` of a bucket in shared mode, in which the index says which objects are current."""
+    """The `Source` of a bucket in shared mode, in which the index says which objects are current.
+
+    `held` returns, by key, the current bodies in a range of which a pin holds every block.
+    """
 
     bucket: SharedBucket
+    held: Callable[[KeyRange], Awaitable[Mapping[str, Body]]]
 
     @property
     def origin(self) -> Origin:
@@ -117,10 +134,22 @@ class SharedSource:
         ], keys.stop
 
     async def list_origin(self, query: PageQuery, max_age_s: float) -> Page:
-        return await self.bucket.lookups.refresh_page(self._key(query.prefix), query, max_age_s)
+        return await self.bucket.lookups.refresh_page(self._key(query.prefix), query, max_age_s, self._withhold)
 
-    async def refresh(self, key: str) -> None:
-        await self.bucket.lookups.refresh(Refresh(self._key(key), None, is_awaited=True))
+    async def refresh(self, key: str, fetched: Body | None = None) -> CurrentObject | None:
+        bucket = self.bucket
+        if (old := (await self._servable(only(key))).get(key)) is None:
+            await bucket.lookups.refresh(Refresh(self._key(key), None, is_awaited=True))
+            return None
+        client = await bucket.origins.current_client(bucket.name, self.origin.id)
+        exchange = await bucket.index.note(self.origin.id, [only(key)], "background")
+        with in_exchange(exchange.id):
+            state = await describe(client, key)
+        if self._succeeds(old, state) and (body := body_of(self._key(key), state)) != fetched:
+            await bucket.suspect([key])
+            return CurrentObject(key, state.size_bytes, body)
+        await bucket.publish(exchange, observation_of(key, state))
+        return None
 
     async def look_up(self, found: CurrentObject) -> CurrentObject | None:
         key = self._key(found.key)
@@ -137,6 +166,23 @@ class SharedSource:
         except ReplacedMeanwhile:
             await self.refresh(found.key)
             raise
+
+    async def _withhold(self, seen: Observation) -> Observation:
+        """Return the observation of a list without its successors, whose keys are marked as suspect instead."""
+        old = await self._servable(KeyRange(seen.facts[0].start, seen.facts[-1].stop)) if seen.facts else {}
+        replaced = {fact.start for fact in seen.facts if self._succeeds(old.get(fact.start), fact.description)}
+        if replaced:
+            await self.bucket.suspect(sorted(replaced))
+        facts = (
+            Fact(next_key(each.start), each.stop, ABSENT) if each.start in replaced else each for each in seen.facts
+        )
+        return replace(seen, facts=[fact for fact in facts if fact.start < fact.stop])
+
+    async def _servable(self, keys: KeyRange) -> Mapping[str, Body]:
+        return await self.held(keys) if self.origin.serves_stale else {}
+
+    def _succeeds(self, old: Body | None, state: Description | None) -> bool:
+        return bool(old and state and state.etag and body_of(self._key(old.key), state) != old)
 
     def _key(self, key: str) -> Key:
         return Key(self.bucket.name, self.origin.id, key)
@@ -172,7 +218,7 @@ class ExclusiveSource:
         ask = partial(list_entries, self.tier, options=ListOptions(max_age_s))
         return await self.tiering.lookup.known.refresh_page(self.tier, query, ask)
 
-    async def refresh(self, key: str) -> None:
+    async def refresh(self, key: str, fetched: Body | None = None) -> None:
         await self.list_origin(PageQuery(key, "", 1), 0)
 
     async def look_up(self, found: CurrentObject) -> CurrentObject | None:

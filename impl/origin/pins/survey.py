@@ -74,6 +74,10 @@ class Survey:
         version = found.body and stored_version(found.body, self.page_bytes)
         return [(node, each) for node, each in self.extents.get(found.key, ()) if version in (None, each.version)]
 
+    def held_bytes(self, found: CurrentObject) -> int:
+        """Return the size of those blocks of an object of which at least one copy is held."""
+        return sum({each.start: each.length for _, each in self.extents_of(found) if each.is_held}.values())
+
     def lacking(self, found: CurrentObject, placement: Placement) -> Copies:
         """Return the copies of an object's blocks that should be held, and are not."""
         held = {(node, each.start) for node, each in self.extents_of(found) if each.is_held}
@@ -88,12 +92,13 @@ class Survey:
                 needed[node] -= held_size_bytes(found.key, each.length)
         return +needed
 
-    def surplus(self, placement: Placement) -> dict[str, list[Extent]]:
-        """Return, by node, the held blocks that no current object needs (spec: Release)."""
+    def surplus(self, placement: Placement, successors: Mapping[str, CurrentObject]) -> dict[str, list[Extent]]:
+        """Return, by node, the held blocks that neither a current object nor its successor needs (spec: Release)."""
         objects, surplus = {each.key: each for each in self.objects}, defaultdict[str, list[Extent]](list)
         for key, extents in self.extents.items():
             if key in objects or not is_within(key, self.index.unknown):
                 needed = set(self._needed(objects[key], placement)) if key in objects else set()
+                needed.update(self._needed(successors[key], placement) if key in successors else ())
                 for node, extent in extents:
                     if extent.is_held and (node, extent) not in needed:
                         surplus[node].append(extent)

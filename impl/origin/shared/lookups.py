@@ -47,6 +47,7 @@ PRESUMED_MAX: Final = 64
 """The number of objects with a presumed time for which a page waits. With more, listing the origin is cheaper."""
 
 T = TypeVar("T", Found, Page)
+Select = Callable[[Observation], Awaitable[Observation]]
 
 
 @dataclass(frozen=True)
@@ -121,12 +122,12 @@ class Lookups:
         if call.is_awaited:
             await asyncio.shield(miss.result)
 
-    async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float) -> Page:
+    async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float, select: Select) -> Page:
         """List a page at the origin for the index, and return it. No client may see the result.
 
-        `max_age_s` is as for `Cursors.page`.
+        `max_age_s` is as for `Cursors.page`. `select` returns the part of the observation that is published.
         """
-        return await self._fetch_page(prefix, query, max_age_s, "background")
+        return await self._fetch_page(prefix, query, max_age_s, "background", select=select)
 
     async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
         """Publish an observation, and repair the single keys that it leaves unknown. A new folder may be too large."""
@@ -185,7 +186,14 @@ class Lookups:
         return found
 
     async def _fetch_page(
-        self, prefix: Key, query: PageQuery, ttl_s: float, purpose: Purpose = "read", *, may_jump: bool = False
+        self,
+        prefix: Key,
+        query: PageQuery,
+        ttl_s: float,
+        purpose: Purpose = "read",
+        *,
+        may_jump: bool = False,
+        select: Select | None = None,
     ) -> Page:
         """Ask the origin for a page of a list, and publish the response."""
         client = await self._origins.current_client(prefix.bucket, prefix.origin_id)
@@ -194,7 +202,7 @@ class Lookups:
         ask_anew = None if client.origin.lists_like_s3 else partial(ask, lifetime_s=0)
         listed, seen = await self._index.observe_page(exchange, query, ask, ask_anew)
         age_s = 0.0 if client.origin.lists_like_s3 else listed.age_s  # The TTL of a snapshot began with its listing.
-        await self.publish(prefix.bucket, exchange.backdated(age_s), seen)
+        await self.publish(prefix.bucket, exchange.backdated(age_s), await select(seen) if select else seen)
         return replace(listed, age_s=age_s)
 
     async def _answer(self, question: _Question[T]) -> tuple[T, CacheStatus]:
