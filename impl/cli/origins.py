@@ -1,5 +1,6 @@
 """`amberio origin`: attach buckets to origins, and manage what the cluster caches of them."""
 
+import threading
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -20,10 +21,11 @@ from impl.cli.nodes import reports
 from impl.cli.origin_options import place_of, settings_of
 from impl.cli.output import moment, table
 from impl.cli.program import warn
-from impl.cli.session import Session
-from impl.host.progress import progress
+from impl.cli.session import TIMEOUT_S, Session
+from impl.host.progress import ProgressStep, progress
 from impl.origin.definition import Detachment, StoredKey
 from impl.origin.pages.calls import NodeReport
+from impl.origin.progress import Progress
 from impl.services.buckets.transfers import TransferProgress
 
 
@@ -155,14 +157,16 @@ def flush(
     """
     objects = size_bytes = failed = 0
     cursor = None
-    with progress(f"flushing {bucket}") as shown:
+    with progress(f"flushing {bucket}") as shown, _FlushDisplay(session, bucket, shown) as display:
         while True:
+            began_s = time.monotonic()
             try:
                 step = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/origin/flush", cursor=cursor), Flushed)
             except Unavailable as error:
-                if not wait:
+                is_slow = display.is_moving and time.monotonic() - began_s >= TIMEOUT_S
+                if not (wait or is_slow):
                     raise
-                shown.update(f"flushing {bucket}: {error}")
+                display.show(str(error))
                 time.sleep(POLL_S)
                 continue
             objects, size_bytes, failed = (
@@ -171,7 +175,7 @@ def flush(
                 failed + len(step.failed),
             )
             warn(*(f"{path}: {reason}" for path, reason in step.failed.items()))
-            shown.update(f"flushing {bucket}: {objects:,} objects, {size(size_bytes)}")
+            display.show(f"{objects:,} objects, {size(size_bytes)}")
             if (cursor := step.next_cursor) is None:
                 break
     if failed:
@@ -278,7 +282,8 @@ def pin(
             "POST", f"/buckets/{bucket}/cache/pin", prefix=prefix, copies=copies, interval_s=interval
         )
         while (found := _pin_in(result, prefix)).is_fetching and wait:
-            shown.update(f"pinning {keys}: {_held(found)}; {found.reasons[-1]}")
+            speed = _speed(msgspec.convert(result, CacheStatus).fetching)
+            shown.update(f"pinning {keys}: {'; '.join((*speed, _held(found), found.reasons[-1]))}")
             time.sleep(POLL_S)
             with suppress(Unavailable):
                 result = session.admin("GET", f"/buckets/{bucket}/cache")
@@ -395,6 +400,48 @@ def drop(session: Session, path: RefusedPath) -> None:
     session.show(_resolve(session, path, "drop"), f"{path}: will not be shipped")
 
 
+class _FlushDisplay:
+    """The progress line of a flush. A thread adds the rate, because one step of a flush may take minutes."""
+
+    def __init__(self, session: Session, bucket: str, shown: ProgressStep) -> None:
+        self._session, self._bucket, self._shown = session, bucket, shown
+        self._shipping: Progress | None = None
+        self._state = ""
+        self._ended = threading.Event()
+
+    def __enter__(self) -> "_FlushDisplay":
+        threading.Thread(target=self._poll, name="flush", daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._ended.set()
+
+    @property
+    def is_moving(self) -> bool:
+        return self._shipping is not None and self._shipping.bytes_per_s > 0
+
+    def show(self, state: str) -> None:
+        self._state = state
+        self._update()
+
+    def _poll(self) -> None:
+        while not self._ended.wait(POLL_S):
+            try:
+                result = self._session.admin("GET", f"/buckets/{self._bucket}/cache")
+                self._shipping = msgspec.convert(result, CacheStatus).shipping
+            except CommandError:  # The flush reports its own errors.
+                self._shipping = None
+            self._update()
+
+    def _update(self) -> None:
+        details = "; ".join(filter(None, (*_speed(self._shipping), self._state)))
+        self._shown.update(f"flushing {self._bucket}{details and ': '}{details}")
+
+
+def _speed(found: Progress | None) -> list[str]:
+    return [found.summary, *([f"warning: {found.warning}"] if found.warning else [])] if found else []
+
+
 def _resolve(session: Session, path: str, decision: Decision) -> object:
     return session.admin("POST", "/origins/quarantine", path=path, decision=decision)
 
@@ -507,12 +554,14 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
         yield "cached", size(found.cached_bytes)
         yield "pinned", size(found.pinned_bytes) if found.pins else "nothing"
         yield from (("", line) for each in found.pins for line in _pin_lines(found.bucket, each))
+        yield from (("fetching", line) for line in _speed(found.fetching))
         ratios = f"{found.hit_ratio or 0:.1%} of requests, {found.byte_hit_ratio or 0:.1%} of bytes"
         yield "hit ratio", "no reads yet" if found.hit_ratio is None else ratios
         yield "saved", f"{found.saved_requests:,} requests, {size(found.saved_bytes)}"
     if lags := [report.lag for report in found.nodes.values() if report.lag]:
         most, oldest_s = max(lags, key=lambda lag: lag.pending), max(lag.oldest_s for lag in lags)
         yield "lag", f"up to {most.pending:,} changes on a node ({size(most.pending_bytes)}), for {oldest_s:.0f} s"
+        yield from (("shipping", line) for line in _speed(found.shipping))
         if dirty := max((lag.dirty_bytes for lag in lags), key=lambda sizes: sum(sizes.values())):
             named = ", ".join(f"{size(size_bytes)} {reason}" for reason, size_bytes in dirty.items())
             yield "dirty", f"not evictable yet on the fullest node: {named}"

@@ -8,6 +8,7 @@ from impl.origin.exclusive.tiering import Tiering
 from impl.origin.pages import calls
 from impl.origin.pages.calls import Key, NodeCalls, NodeReport, OriginCall
 from impl.origin.pins.service import Pins
+from impl.origin.progress import SAMPLE_S, Sampler
 
 
 class CacheService:
@@ -23,6 +24,8 @@ class CacheService:
         self._tiering = tiering
         self._calls = NodeCalls(context, self._respond)
         self.serve = self._calls.serve
+        self._clock = context.clock
+        self.sampler = Sampler(context.clock, cache.origins.links, tiering.backlog_of, self._until_sample)
 
     async def drop(self, prefix: Key, *, with_pages: bool) -> tuple[int, dict[str, str]]:
         """Discard the cache entries below a prefix on all nodes or, if `with_pages` is true, all unpinned data.
@@ -51,6 +54,11 @@ class CacheService:
         return await self._calls.ask_each(
             dict.fromkeys(self._calls.nodes(), calls.Report(bucket, origin_id, probes)), NodeReport
         )
+
+    async def _until_sample(self) -> None:
+        if self.cache.origins.default is None:
+            await self.cache.origins.is_any_attached.wait()
+        await self._clock.sleep(SAMPLE_S)
 
     async def _respond(self, call: OriginCall) -> object:
         match call:
@@ -94,4 +102,13 @@ class CacheService:
             usage = Usage(usage.cached_bytes + await self._tiering.usage_of(call.bucket), usage.pinned_bytes)
         used_bytes = max(store.used_bytes + store.reserved_bytes, usage.cached_bytes)
         link = origins.link(call.bucket)
-        return NodeReport(link.traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag, link.queue_trouble)
+        return NodeReport(
+            link.traffic,
+            usage,
+            used_bytes,
+            store.limit_bytes,
+            store.trouble,
+            lag,
+            link.queue_trouble,
+            self.sampler.flow(link),
+        )

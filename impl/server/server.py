@@ -391,6 +391,7 @@ class Server(Collector):
             JobGroup(self.checkpoints, self.dry_runs, is_enabled=settings.is_recoverable),
             self.transfers,
             self.caches.pins,
+            self.caches.sampler,
             EventQueues(self.node, self.origins.cache, runtime.context.clock),
             services.lifecycle,
             services.access_logs,

@@ -21,6 +21,7 @@ from impl.origin.definition import ALL_BUCKETS, AccessKey, Detachment, Location,
 from impl.origin.interface import Lag, ShippingOperations
 from impl.origin.options import OriginOptions, edited
 from impl.origin.pages.calls import Key, NodeReport, Readiness
+from impl.origin.progress import Progress, fetching, shipping
 from impl.origin.service import CacheService
 from impl.services.buckets import warming
 from impl.services.buckets.origins import Attachments, NewCredentials
@@ -137,6 +138,8 @@ class CacheStatus(Attachment, frozen=True):
 
     A hit is a read that did not wait for the origin. The ratios are the hits' share of all reads, from 0 to 1, in
     requests and in bytes. They are null before the first read.
+
+    `fetching` is the progress of all pins together, and `shipping` that of the backlog. Each is null if nothing waits.
     """
 
     cached_bytes: int
@@ -149,6 +152,8 @@ class CacheStatus(Attachment, frozen=True):
     silent: dict[str, str]
     transfer: TransferProgress | None
     pins: list[PinStatus] = []
+    fetching: Progress | None = None
+    shipping: Progress | None = None
 
 
 class Flushed(msgspec.Struct, frozen=True):
@@ -319,6 +324,7 @@ class OriginsAdmin:
         pins = await asyncio.gather(*(self._status_of(params.bucket, origin, pin) for pin in origin.all_pins))
         nodes, silent = await self._caches.reports(params.bucket, origin.id, probes=params.probe)
         traffic = [report.traffic for report in nodes.values()]
+        flows = [report.flow for report in nodes.values()]
         reads, read_bytes = sum(each.reads for each in traffic), sum(each.read_bytes for each in traffic)
         saved_requests = max(reads - sum(each.fetches for each in traffic), 0)
         saved_bytes = max(read_bytes - sum(each.fetched_bytes for each in traffic), 0)
@@ -335,6 +341,8 @@ class OriginsAdmin:
             silent=silent,
             transfer=await self._transfers.progress(name),
             pins=pins,
+            fetching=fetching(flows, sum(pin.unfetched_bytes for pin in pins)),
+            shipping=shipping(flows, len(nodes) + len(silent)),
         )
 
     @endpoint("POST", "/buckets/{bucket}/cache/warm", "WarmCache")

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import nullcontext, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeVar
@@ -23,7 +24,7 @@ from impl.base.requester import current_read
 from impl.origin.client.endpoints import STANDARD, Variant
 from impl.origin.client.exchange import EXCHANGE
 from impl.origin.client.fallbacks import read_with_fallbacks
-from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, bursts
+from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, Traffic, bursts
 from impl.origin.client.requests import FIRST_BYTE, OriginRequest, signed
 from impl.origin.client.responses import OriginResponse, check_stored, failure_of, not_from_s3, receive
 from impl.origin.client.transport import HttpResponse, Transport, TransportError
@@ -34,6 +35,8 @@ HEADS_MAX: Final = 3
 DENIALS: Final = (401, 403)
 PIECE_BYTES: Final = 64 * 1024
 THROTTLED_DELAYS_S: Final = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0)
+TALLY: Final[ContextVar[Traffic | None]] = ContextVar("tally", default=None)
+"""Further counters, if any, to whose `sent_bytes` the requests of the current task add."""
 
 T = TypeVar("T")
 
@@ -187,6 +190,8 @@ class OriginClient:
         if piece:
             await self.link.up.spend(len(piece), self.origin.upload_bytes_per_s)
             self.link.traffic.sent_bytes += len(piece)
+            if (tally := TALLY.get()) is not None:
+                tally.sent_bytes += len(piece)
 
 
 async def patiently(work: Callable[[], Awaitable[T]]) -> T:

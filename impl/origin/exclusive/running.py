@@ -14,6 +14,8 @@ from contextlib import contextmanager
 from typing import Final
 
 from impl.node.context import NodeContext
+from impl.origin.client.client import TALLY
+from impl.origin.client.link import Traffic
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.pages.calls import ListShipments, NodeCalls, Shipments
 
@@ -32,6 +34,8 @@ class RunningShipments:
         self._context = context
         self._calls = NodeCalls(context, self.respond)
         self._generations: dict[str, int] = {}
+        self.traffic: dict[str, Traffic] = {}
+        """What each running shipment has sent so far, by its path."""
 
     @contextmanager
     def tracking(self, path: str, generation: int) -> Iterator[None]:
@@ -39,11 +43,13 @@ class RunningShipments:
 
         `generation` is the generation of the head when the shipment begins. Blocks for the same path must not overlap.
         """
-        self._generations[path] = generation
+        self._generations[path], self.traffic[path] = generation, Traffic()
+        token = TALLY.set(self.traffic[path])
         try:
             yield
         finally:
-            del self._generations[path]
+            del self._generations[path], self.traffic[path]
+            TALLY.reset(token)
 
     async def respond(self, call: ListShipments) -> Shipments:
         """Return this node's shipments, each with the generation that was given to `tracking`."""

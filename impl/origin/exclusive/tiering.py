@@ -510,6 +510,15 @@ class Tiering(Job):
             discovery=self.discovery.state,
         )
 
+    def backlog_of(self, bucket: str) -> tuple[int, int]:
+        """Return the `share_bytes` and `begun_bytes` of a `Flow` for a bucket's own origin, or for ALL_BUCKETS."""
+        prefix = "" if bucket == ALL_BUCKETS else f"{bucket}/"
+        if prefix and bucket not in self.resolver.attached:
+            return 0, 0
+        lane_of, running = self._lanes.scheduler_of, self.running.traffic
+        begun_bytes = sum(its.sent_bytes for path, its in running.items() if lane_of(path) is lane_of(prefix))
+        return -(-self._lanes.pending(prefix)[1] // len(self._locate(prefix)[1].nodes)), begun_bytes
+
     async def lag_of(self, bucket: str) -> OriginLag | None:
         """Return this node's unshipped writes and the fence's state for a bucket's own exclusive origin.
 

@@ -15,6 +15,7 @@ from impl.cluster import wire
 from impl.node.context import NodeContext
 from impl.origin.client.link import Traffic
 from impl.origin.disk.file import Extent, Usage
+from impl.origin.progress import Flow
 from impl.protocol.cache import Description, Entry, Freshness, Note, Observation, Page, PageQuery, ranked
 from impl.protocol.key_ranges import KeyRange
 
@@ -160,6 +161,7 @@ class NodeReport(msgspec.Struct, frozen=True):
     lag: OriginLag | None = None
     queue_trouble: str | None = None
     """The reason why the node's last poll of the bucket's event queue failed, or None."""
+    flow: Flow = Flow()
 
 
 class BarrierState(msgspec.Struct, frozen=True):

@@ -71,6 +71,8 @@ function card(status) {
       notices(status).map((text) => h("li", text)),
     ),
     h("dl.tiles", figures(status)),
+    status.shipping && h("p.hint", `Shipping: ${status.shipping.summary}`),
+    status.fetching && h("p.hint", `Fetching for pins: ${status.fetching.summary}`),
     nodeTable(status),
     rowList(pins),
   );
@@ -106,7 +108,7 @@ function settings(origin) {
 
 const quarantined = (nodes) => Object.entries(Object.assign({}, ...Object.values(nodes).map(({ lag }) => lag?.quarantined)));
 
-function notices({ origin, transfer, nodes, pins }) {
+function notices({ origin, transfer, nodes, pins, shipping }) {
   const risk = origin.accepts_ignored_conditions && "A late request may replace or delete a newer object there.";
   const consequence = isShared(origin) ? "Requests with these conditions get 501." : risk;
   const done = `${counted(transfer?.objects ?? 0, "object")}, ${size(transfer?.size_bytes ?? 0)} so far`;
@@ -115,6 +117,7 @@ function notices({ origin, transfer, nodes, pins }) {
     ...Object.entries(transfer?.failed ?? {}).map((pair) => pair.join(": ")),
     ...quarantined(nodes).map(([path, reason]) => `${path} is not shipped: ${reason}`),
     quarantined(nodes).length && "To resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH.",
+    shipping?.warning && `Shipping is falling behind: ${shipping.warning}.`,
     pins[0]?.warning && `Even below a pin, ${pins[0].warning}.`,
     consequence && origin.ignored_conditions?.length && `The origin does not check ${origin.ignored_conditions.join(", ")}. ${consequence}`,
   ].filter(Boolean);
