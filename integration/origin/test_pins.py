@@ -16,6 +16,7 @@ from tracegen.amberio.cluster.sim.origin import BucketFaults
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.targets.incidents.origin import ONE
 from tracegen.amberio.targets.incidents.site import IncidentSite
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import ExistingObject, RouteFaults
 
 pytestmark = pytest.mark.gate
@@ -190,16 +191,17 @@ async def test_every_node_releases_replaced_and_deleted_bodies(edge: Edge) -> No
 async def test_an_old_version_is_served_in_an_outage_until_the_new_one_is_held(edge: Edge) -> None:
     await edge.pin()
     await edge.settled()
-    await edge.admin("ChangeOrigin", download_bytes_per_s=16 * KIB)
+    edge.site.origin.share(SharedLink(16 * KIB, 16 * KIB))
     old = dict(edge.bodies)
     edge.put_at_origin(MIB, "p/a")
     await asyncio.sleep(2 * INTERVAL_S)
     expect("whether the pin is ready", (await edge.status())["is_ready"], False)
     await edge.pin()
+    edge.site.origin.faults.outage = "refuses"
     await edge.site.operator.restart("n1")
     await Edge(edge.site, old).check_outage()
     edge.site.origin.faults.outage = None
-    await edge.admin("ChangeOrigin", download_bytes_per_s=0)
+    edge.site.origin.share(None)
     await asyncio.sleep(6 * INTERVAL_S)
     await edge.settled()
     expect("the copies", (await edge.admin("GetCacheStatus"))["pinned_bytes"] // (100 * KIB), 2 * (10 + 3 * 2))
