@@ -26,6 +26,9 @@ BYTES_PER_EMPTY_RECORD: Final = 1024
 """The plaintext that a peer must send for each record without any, such as a KeyUpdate, beyond EMPTY_RECORDS_MAX."""
 TLS_CLOSE_S: Final = 30.0
 """The longest time for which a closing TLS connection waits for the peer to close too."""
+SHRUNK_BUFFER_BYTES: Final = 64 * 1024
+_SO_BUF_LOCK: Final = 72
+"""Linux's socket option (since 5.14) that says which buffers the kernel must not resize."""
 _RECORD_HEADER: Final = struct.Struct("!3xH")
 _SO_MEMINFO: Final = 55
 _MEMINFO: Final = struct.Struct("12xI4xI")
@@ -33,6 +36,18 @@ _MEMINFO: Final = struct.Struct("12xI4xI")
 
 Received = tuple[bytes, bool]
 """The result of a read: the bytes, which are empty if none have arrived, and whether the input has ended."""
+
+
+def shrink_receive_buffer(connected: socket.socket, is_shrunk: bool) -> None:
+    """Keep a socket's receive buffer small, or let the kernel size it again if `is_shrunk` is false.
+
+    The kernel grows the buffer to megabytes even for a slow reader. Nothing is done on a system that could not undo the
+    change, because a small buffer would slow down all later requests of a distant client.
+    """
+    with suppress(OSError):
+        connected.setsockopt(socket.SOL_SOCKET, _SO_BUF_LOCK, 0)
+        if is_shrunk:
+            connected.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SHRUNK_BUFFER_BYTES)
 
 
 class PlainSocket:

@@ -90,7 +90,7 @@ class BlockTransport(asyncio.Transport):
     def __init__(self, connected: PlainSocket, protocol: asyncio.Protocol) -> None:
         self._is_tls = isinstance(connected, TlsSocket)
         raw, session = connected.raw, connected.session if isinstance(connected, TlsSocket) else None
-        super().__init__({"peername": raw.getpeername(), "ssl_object": session})
+        super().__init__({"peername": raw.getpeername(), "ssl_object": session, "socket": raw})
         self._socket = connected
         self._descriptor = raw.fileno()
         self._protocol = protocol

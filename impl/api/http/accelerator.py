@@ -27,6 +27,7 @@ from tornado.httputil import (
 
 from impl.api.http.connection import BYTES_PER_CHUNK, HEADERS_MAX, SMALL_CHUNKS_MAX, TINY_CHUNKS, Connection, HttpServer
 from impl.api.http.headers import BODILESS, ParsedHeaders, head_bytes
+from impl.api.http.keep_alive import CONTINUE
 from impl.api.http.router import LENGTH_DIGITS_MAX
 from impl.base.errors import AmberioError, MalformedRequest
 from impl.base.framing import FrameAllowance
@@ -67,6 +68,7 @@ class _Message(HTTPConnection):
         self.is_parsed = False
         self.is_delivered = False
         self.has_responded = False
+        self._is_chunked = False
 
     @property
     def expects_continue(self) -> bool:
@@ -89,15 +91,23 @@ class _Message(HTTPConnection):
         head = head_bytes(start_line, headers)
         self.has_responded = True
         if head.find(b"\nContent-Length: ") < 0 and start_line.code not in BODILESS:
-            self.keep_alive = False  # the end of the connection ends the body
-        return self.stream.client_socket.write(head + chunk if chunk else head)
+            self.keep_alive = False
+            self._is_chunked = self.start_line.version == "HTTP/1.1" and self.start_line.method != "HEAD"
+            if self._is_chunked:  # Otherwise the client could not tell a lost connection from the end of the body.
+                head = head[:-2] + b"Transfer-Encoding: chunked\r\n\r\n"
+        return self.stream.client_socket.write(head + self._framed(chunk) if chunk else head)
 
     def write(self, chunk: bytes) -> "asyncio.Future[None]":
-        return self.stream.client_socket.write(chunk)
+        return self.stream.client_socket.write(self._framed(chunk))
 
     def finish(self) -> None:
+        if self._is_chunked:
+            self.stream.client_socket.write(b"0\r\n\r\n")
         self.delegate = self.on_close = None
         self.stream.end_message(self)
+
+    def _framed(self, chunk: bytes) -> bytes:
+        return b"%x\r\n%b\r\n" % (len(chunk), chunk) if self._is_chunked and chunk else chunk
 
 
 class _Stream:
@@ -187,7 +197,7 @@ class _Stream:
             message.delegate.finish()
         elif message.expects_continue and not message.has_responded:
             message.has_responded = True
-            self._connection.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            self._connection.write(CONTINUE)
         else:
             return False
         if pending is not None:

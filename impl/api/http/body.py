@@ -73,6 +73,7 @@ class BodyStream:
             Called with False when fewer than LOW_BYTES are left.
         on_wanted: Called at the first read, which is when a waiting client is sent `100 Continue`.
         unread: The counter that all bodies share. While it is over its limit, one unread piece fills the stream.
+        on_throttled: Called by `throttle`, so that the connection can shrink its own buffers.
     """
 
     def __init__(
@@ -82,7 +83,10 @@ class BodyStream:
         on_full: Callable[[bool], None],
         on_wanted: Callable[[], None] | None = None,
         unread: Unread | None = None,
+        on_throttled: Callable[[], None] = lambda: None,
     ) -> None:
+        self.is_throttled = False
+        self._on_throttled = on_throttled
         self.size_bytes = size_bytes
         self.received_bytes = 0
         self.ended = False
@@ -111,6 +115,15 @@ class BodyStream:
         """Make `read` await `check` before it reports the end of the body, so that the check can fail the read."""
         self._at_end = check
 
+    def throttle(self) -> None:
+        """Receive the body only as fast as it is read, because the reader passes it on over a link that may be slow.
+
+        A client times out if it has sent its whole body long before the reader has taken it. So from now on, one unread
+        piece fills the stream.
+        """
+        self.is_throttled = True
+        self._on_throttled()
+
     @property
     def waited_for(self) -> bool:
         """Whether the reader is waiting for bytes that the client has not sent yet."""
@@ -124,7 +137,7 @@ class BodyStream:
         requests that already receive blocks.
         """
         has_memory = self._unread.bytes <= self._unread.bytes_max // (1 if self._taken_bytes else 2)
-        return self._has_reader and has_memory and not (self.ended or self._failure or self._full)
+        return self._has_reader and has_memory and not (self.ended or self._failure or self._full or self.is_throttled)
 
     async def read(self) -> bytes:
         """Wait for the next bytes of the body and return them, or return b"" at its end.
@@ -156,12 +169,16 @@ class BodyStream:
             finally:
                 self._waiter = None
         piece = self._take()
-        if self._full and (not self._pieces or (self._unread_bytes < LOW_BYTES and not self._unread.is_too_much)):
+        if self._full and (not self._pieces or (self._unread_bytes < LOW_BYTES and self._reads_ahead)):
             self._full = False
             self._on_full(False)
         for required in self._required:
             await computed(len(piece), required.digest.update, piece)
         return piece
+
+    @property
+    def _reads_ahead(self) -> bool:
+        return not (self.is_throttled or self._unread.is_too_much)
 
     def _take(self) -> bytes:
         """Remove and return the first buffered piece, joined with the following ones if they are small."""
@@ -204,7 +221,7 @@ class BodyStream:
             return
         self._pieces.append(piece)
         self._count(len(piece) + PIECE_BYTES)
-        if not self._full and (self._unread_bytes > HIGH_BYTES or self._unread.is_too_much):
+        if not self._full and (self._unread_bytes > HIGH_BYTES or not self._reads_ahead):
             self._full = True
             self._on_full(True)
         self._wake()

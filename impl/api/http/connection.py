@@ -21,6 +21,7 @@ from impl.base.errors import (
     RequestTimeout,
 )
 from impl.base.requester import Client
+from impl.base.sockets import shrink_receive_buffer
 from impl.base.transport import BlockProtocol
 
 HTTP2_METHOD: Final = b"PRI "
@@ -110,7 +111,7 @@ class Connection(BlockProtocol, ClientSocket):
         self._is_http2 = is_http2
         self._opening = None if http2 is None else b""  # the first bytes, until they show the protocol
         self._transport: asyncio.Transport = None  # type: ignore[assignment]  # set before anything else is called
-        self._is_paused = False
+        self._is_paused = self._is_input_shrunk = False
         self._received_s = self._head_since_s = self._idle_since_s = self._closed_s = frontend.now_s
         self._written_bytes = 0
         self._pace = Pace(frontend.now_s, 0)
@@ -193,6 +194,15 @@ class Connection(BlockProtocol, ClientSocket):
             self._written_bytes += len(piece)
             self._transport.write(piece)
         return self.writable
+
+    def write_interim(self, response: bytes) -> None:
+        self.write(response)
+
+    def shrink_input(self, is_shrunk: bool) -> None:
+        if is_shrunk != self._is_input_shrunk and not self._transport.is_closing():
+            self._is_input_shrunk = is_shrunk
+            if (connected := self._transport.get_extra_info("socket")) is not None:
+                shrink_receive_buffer(connected, is_shrunk)
 
     def pause_reading(self, is_paused: bool) -> None:
         """Stop reading from the socket if `is_paused` is true, and resume reading otherwise."""

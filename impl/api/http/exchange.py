@@ -27,7 +27,7 @@ BodyPieces = AsyncIterator[bytes | memoryview]
 JSON_TYPE: Final = ("Content-Type", "application/json; charset=utf-8")
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 UNKNOWN_LENGTH: Final = -1
-"""The value of `Response.length` for a stream of events, which ends when its connection is closed."""
+"""The value of `Response.length` for a stream of events, or for a response that begins early."""
 
 CLIENT_REQUEST_ID: Final = b"x-amberio-client-request-id"
 CLIENT_REQUEST_ID_BYTES_MAX: Final = 100
@@ -62,6 +62,8 @@ class Request:
         error_code: The error's code, for the metrics. Like `operation`, it must come from a bounded set.
         resource: The resource to name in the audit log, which an API sets if the path does not name it.
         details: Arguments to record in the audit log. They must hold no secret.
+        early_headers: The headers with which the response may begin before the operation has ended (`keep_alive.py`),
+            or None if it may not. An API sets them only if both its result and its errors are XML documents.
     """
 
     __slots__ = (
@@ -71,6 +73,7 @@ class Request:
         "bucket",
         "bypasses",
         "details",
+        "early_headers",
         "error_code",
         "headers",
         "identity",
@@ -116,6 +119,7 @@ class Request:
         self.error_code: str | None = None
         self.admit: Callable[[Identity], None] | None = None
         self.resource = self.details = ""
+        self.early_headers: HeaderPairs | None = None
         self.bypasses = False
         """Whether the request deletes versions despite any governance-mode retention, which is always audited."""
 

@@ -29,6 +29,14 @@ from impl.api.http.body import BodyStream
 from impl.api.http.exchange import METHODS, UNKNOWN_LENGTH, BodyPieces, Request, Response, error_response, respond_to
 from impl.api.http.frontend import Frontend
 from impl.api.http.headers import BODILESS, STATUS_LINES, HeaderList, raw_headers, sendable
+from impl.api.http.keep_alive import (
+    CONTINUE,
+    REPEATS_MAX,
+    SILENCE_S,
+    XML_DECLARATION,
+    repeats_left,
+    without_declaration,
+)
 from impl.api.http.routes import Route, RouteTable
 from impl.base.errors import (
     AmberioError,
@@ -46,6 +54,8 @@ from impl.base.requester import CLIENT, Client
 
 HOST: Final = re.compile(rb"[A-Za-z0-9\-._~%!$&'()*+;=:\[\]]*")
 LENGTH_DIGITS_MAX: Final = 20
+STARVED_CHECKS_MAX: Final = 3
+"""The number of checks in a row that must find a throttled body's reader waiting, before its buffer may grow again."""
 
 RenderError = Callable[[Request, AmberioError], Response]
 Upgrade = Callable[[Request, asyncio.Transport, bytes], None]
@@ -155,6 +165,12 @@ class ClientSocket:
         """
         raise NotYetBuilt("this connection cannot be upgraded")
 
+    def write_interim(self, response: bytes) -> None:
+        """Send an interim (1xx) response, if the server can."""
+
+    def shrink_input(self, is_shrunk: bool) -> None:
+        """Keep the socket's receive buffer small if `is_shrunk` is true, and otherwise let the system size it again."""
+
     def close(self) -> None:
         """Close the connection once everything written has been sent."""
         raise NotImplementedError
@@ -209,6 +225,10 @@ class Exchange(HTTPMessageDelegate):
         self._pace: Pace | None = None
         self._is_closed = False
         self._sent_bytes = 0
+        self._has_responded = False
+        self._repeats_left = 0  # of `100 Continue`
+        self._checked_bytes = 0  # of the body, at the last check of the deadlines
+        self._starved_checks = 0
 
     # -- called by the server
 
@@ -219,7 +239,7 @@ class Exchange(HTTPMessageDelegate):
         frontend, socket = self._frontend, self._socket
         socket.set_exchange(self)
         self._http.set_close_callback(self.on_connection_close)
-        self._arrived_s = self._progress_s = frontend.now_s
+        self._arrived_s = self._progress_s = self._silent_since_s = frontend.now_s
         self.request = request = _request_of(start_line, raw_headers(headers), frontend.next_request_id())
         request.received_ms = frontend.clock.now_ms()
         request.source_ip, request.tls_version = socket.source_ip, socket.tls_version
@@ -296,13 +316,20 @@ class Exchange(HTTPMessageDelegate):
             self._refuse(error)
 
     def check_deadlines(self) -> None:
-        """Fail the request if its body arrives too slowly. Time spent waiting for this node does not count."""
+        """Fail the request if its body arrives too slowly. Time spent waiting for this node does not count.
+
+        A client that has waited long for this node gets a sign of life.
+        """
+        if self._task is not None and not self._is_closed:
+            self._keep_client_waiting()
         limits, now_s, stream = self._frontend.limits, self._frontend.now_s, self.stream
         stall_s, bytes_min = limits.body_stall_s, limits.slow_bytes_min
         if stream is None:
             if now_s - self._arrived_s > (allowed_s := limits.header_s + stall_s):
                 self.fail_body(RequestTimeout(f"the request was not complete after {allowed_s:.0f} s"))
             return
+        if stream.is_throttled:
+            self._check_input_buffer(stream)
         if self._pace is None or not stream.waited_for:
             self._pace = Pace(now_s, stream.received_bytes)
         if stream.waited_for and now_s - self._progress_s > stall_s:
@@ -320,10 +347,22 @@ class Exchange(HTTPMessageDelegate):
             return
         self._pause_reading(waits)  # the server sends `100 Continue` when it may read
         on_wanted = partial(self._pause_reading, False) if waits else None
+        self._repeats_left = REPEATS_MAX if waits and request.version == "1.1" else 0
+        on_throttled = partial(self._socket.shrink_input, True)
         self.stream = request.body = BodyStream(
-            size_bytes, frontend.limits.object_bytes_max, self._pause_reading, on_wanted, frontend.unread
+            size_bytes, frontend.limits.object_bytes_max, self._pause_reading, on_wanted, frontend.unread, on_throttled
         )
         self._start()
+
+    def _check_input_buffer(self, stream: BodyStream) -> None:
+        """Let the receive buffer grow if the reader of a throttled body keeps waiting, as for a distant client.
+
+        The buffer is not shrunk a second time, because the client could send nothing until the excess has been read.
+        """
+        is_starved = stream.waited_for and stream.received_bytes > self._checked_bytes
+        self._checked_bytes, self._starved_checks = stream.received_bytes, self._starved_checks + 1 if is_starved else 0
+        if self._starved_checks >= STARVED_CHECKS_MAX:
+            self._socket.shrink_input(False)
 
     def _pause_reading(self, is_paused: bool) -> None:
         if is_paused:
@@ -378,6 +417,7 @@ class Exchange(HTTPMessageDelegate):
             else:
                 operation = router.routes.find(request)
                 name, response = operation.name, await respond_to(request, operation)
+                request.early_headers = None
                 response = router.within_budget(request, scope, response)
             status = response.status
             if not isinstance(response.body, bytes):
@@ -385,7 +425,10 @@ class Exchange(HTTPMessageDelegate):
             else:
                 if router.batches and request.refusal is None:
                     await asyncio.sleep(0)
-                self._send_head(response, response.body)
+                if self._has_responded:
+                    await self._send_piece(without_declaration(response.body))
+                else:
+                    self._send_head(response, response.body)
         except Exception as error:  # the status may have been sent, so only a reset can report it
             if not (self.is_cancelled and isinstance(error, Overloaded)):
                 log.error("response cut short", path=request.path, request_id=request.request_id, error=repr(error))
@@ -398,8 +441,29 @@ class Exchange(HTTPMessageDelegate):
 
     # -- the response
 
+    def _keep_client_waiting(self) -> None:
+        """Send what keeps the client from timing out, if anything is due (`keep_alive.py`)."""
+        request, stream, now_s = self.request, self.stream, self._frontend.now_s
+        is_due = now_s - self._silent_since_s >= SILENCE_S
+        if request.early_headers is None:
+            if is_due and stream and stream.is_throttled and stream.received_bytes and not self._has_responded:
+                self._repeat_continue(repeats_left(_missing_bytes(request, stream)))
+        elif self._has_responded:
+            self._http.write(b" ")
+            self._sent_bytes += 1
+        elif stream and not stream.ended:
+            self._silent_since_s = now_s
+        elif is_due:
+            self._send_head(Response(200, request.early_headers, length=UNKNOWN_LENGTH), XML_DECLARATION)
+
+    def _repeat_continue(self, kept: int) -> None:
+        if kept < self._repeats_left:
+            self._repeats_left, self._silent_since_s = kept, self._frontend.now_s
+            self._socket.write_interim(CONTINUE)
+
     def _send_head(self, response: Response, body: bytes) -> None:
         request = self.request
+        self._has_responded = True
         if (self.stream and not self.stream.ended) or self._frontend.draining or response.length == UNKNOWN_LENGTH:
             request.keep_alive = False
         if request.method == "HEAD":
@@ -442,6 +506,7 @@ class Exchange(HTTPMessageDelegate):
             request, operation, status, frontend.clock.monotonic_s() - self._started_s, self._sent_bytes
         )
         if self.stream is not None:
+            self._socket.shrink_input(False)
             self.stream.fail()
             self.stream.close()
             self.stream = None

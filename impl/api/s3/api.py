@@ -13,13 +13,14 @@ import structlog
 
 from impl.access.auth import Verified, Verifier
 from impl.access.policy_conditions import RequestProperties
+from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Handler, HeaderPairs, Operation, Request, Response, error_response
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.s3 import policy_parameters, sequences
 from impl.api.s3.access import Selector, admit, charged, masked, stamped
 from impl.api.s3.access_log import ServedRequest, record
-from impl.api.s3.call import Handle, S3Backend, S3Call, query_arguments, xml_response
+from impl.api.s3.call import XML_TYPE, Handle, S3Backend, S3Call, query_arguments, xml_response
 from impl.api.s3.cors import CrossOrigin
 from impl.api.s3.input_policy import moved_to_query
 from impl.api.s3.object import locks
@@ -46,6 +47,8 @@ PATTERN: Final = r"/(?!_|internal/|iceberg/v1/|delta-sharing/v1/).*"
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 FORM: Final[Selector] = ("POST", "bucket", "")
 """The selector of a form upload (PostObject), whose key and credentials are in the body."""
+MAY_TAKE_LONG: Final = frozenset({"CompleteMultipartUpload", "CopyObject", "UploadPartCopy"})
+"""The operations whose response begins early if they take long, as in S3 (`impl/api/http/keep_alive.py`)."""
 
 log = structlog.get_logger(__name__)
 
@@ -126,11 +129,13 @@ class S3Api:
             await self._log_access(ServedRequest(request, response, int((self._clock.monotonic_s() - began_s) * 1000)))
         if _responds_instead_of_continue(request):
             request.keep_alive = False
-        ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
-        headers = ids + seq + response.headers
+        headers = self._ids(request) + seq + response.headers
         if b"origin" in request.headers:
             headers += await self._cross_origin.headers(request)
         return Response(response.status, headers, response.body, response.length)
+
+    def _ids(self, request: Request) -> HeaderPairs:
+        return ("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id)
 
     def render_http_error(self, request: Request, error: AmberioError) -> Response:
         """Return the response to a request that the HTTP layer refused: XML for S3, and JSON for other APIs."""
@@ -170,6 +175,9 @@ class S3Api:
             headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
         request.operation = row.metric
+        if row.name in MAY_TAKE_LONG and STAMP_HEADER not in headers:  # Replication needs the headers of the result.
+            cors = await self._cross_origin.headers(request) if b"origin" in request.headers else ()
+            request.early_headers = (*self._ids(request), XML_TYPE, *cors)
         self._require_servable(row.name, None)
         if self._settings.domains or row.place[1] == control.LEVEL:
             request.resource = _as_path(about)
@@ -193,12 +201,14 @@ class S3Api:
             locks.check_requested(call, self._node.quorum_time().earliest_ms)
         call = stamped(call, row.name) if STAMP_HEADER in given or ORIGINAL_HEADER in given else call
         charge = charged(call)
+        is_shared = request.bucket is not None and request.bucket.is_shared and row.name in dispatch.HANDLERS
+        if is_shared and row.name in dispatch.STREAMED and isinstance(request.body, BodyStream):
+            request.body.throttle()  # also in a worker that passes the request on
         self._require_servable(row.name, call)
         if sequences.AT in given:
             await sequences.go_back(call, row.name, self._node)
         if row.name.startswith("List"):
             await reserve("listing", LISTING_BYTES * (2 if row.place[2] in ("versions", "uploads") else 1))
-        is_shared = request.bucket is not None and request.bucket.is_shared and row.name in dispatch.HANDLERS
         try:
             served = await (dispatch.serve(row.name, call) if is_shared else row.serve(call))
         except (S3Error, OriginError) as error:

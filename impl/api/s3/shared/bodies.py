@@ -19,6 +19,8 @@ from impl.origin.pages.written import WrittenBody
 
 CHUNK_BYTES: Final = 256 * 1024
 """The size of the chunks sent to the origin. A body up to this size is sent whole, with its digests in headers."""
+PIECE_BYTES: Final = 64 * 1024
+"""The most that is handed to the origin's connection at once. It divides CHUNK_BYTES."""
 
 
 class OutgoingBody:
@@ -45,11 +47,11 @@ class OutgoingBody:
         await reserve("body", 2 * min(CHUNK_BYTES, self.size_bytes))
         request = replace(request, digests=self._digests)
         if self.size_bytes <= CHUNK_BYTES:
-            whole = b"".join([chunk async for chunk in self._chunks()])
+            whole = b"".join([piece async for piece in self._pieces()])
             return replace(request, headers={**request.headers, **self._digests()}, body=whole)
         headers = {**request.headers, **self._digests(), "content-length": str(self.size_bytes)}
         if (algorithm := self._body.late_algorithm) is None:
-            return replace(request, headers=headers, body=self._chunks())
+            return replace(request, headers=headers, body=self._pieces())
         chunks, rest_bytes = divmod(self.size_bytes, CHUNK_BYTES)
         framing_bytes = chunks * len(f"{CHUNK_BYTES:x}\r\n\r\n") + (rest_bytes and len(f"{rest_bytes:x}\r\n\r\n"))
         trailer_bytes = len(_trailer(algorithm.header, Digests({algorithm}).checksum(algorithm).value))
@@ -73,23 +75,30 @@ class OutgoingBody:
             headers["x-amz-sdk-checksum-algorithm"] = str(checksum.algorithm)
         return headers
 
-    async def _chunks(self) -> AsyncIterator[bytes]:
-        buffer = bytearray()
-        while piece := await self._source.read():
-            buffer += piece
-            while len(buffer) > CHUNK_BYTES:  # not >=: these may be the last bytes
-                yield await self._collected(bytes(memoryview(buffer)[:CHUNK_BYTES]))
-                del buffer[:CHUNK_BYTES]
-        yield await self._collected(bytes(buffer))
+    async def _pieces(self) -> AsyncIterator[bytes]:
+        """Yield the body as it arrives, in pieces that cross no multiple of PIECE_BYTES.
 
-    async def _collected(self, chunk: bytes) -> bytes:
-        if self._written is not None:
-            await self._written.add(chunk)
-        return chunk
+        The last piece is yielded only after the source has reported its end, and so has passed its checks.
+        """
+        offset, last = 0, b""
+        while received := await self._source.read():
+            if self._written is not None:
+                await self._written.add(received)
+            at = 0
+            while piece := received[at : at + PIECE_BYTES - offset % PIECE_BYTES]:
+                at, offset = at + len(piece), offset + len(piece)
+                if offset < self.size_bytes:
+                    yield piece
+                else:
+                    last += piece
+        yield last
 
     async def _with_trailer(self) -> AsyncIterator[bytes]:
-        async for chunk in self._chunks():
-            yield b"%x\r\n%b\r\n" % (len(chunk), chunk)
+        offset = 0
+        async for piece in self._pieces():
+            header = b"" if offset % CHUNK_BYTES else b"%x\r\n" % min(CHUNK_BYTES, self.size_bytes - offset)
+            offset += len(piece)
+            yield header + piece + (b"" if offset % CHUNK_BYTES and offset < self.size_bytes else b"\r\n")
         checksum = self._body.checksums[0]
         yield _trailer(checksum.algorithm.header, checksum.value)
 

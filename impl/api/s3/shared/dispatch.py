@@ -23,6 +23,8 @@ from impl.base.requester import requested_max_age_s
 from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NoSuchKey, NotImplementedByS3
 from impl.origin.client.requests import OriginRequest, content_md5
 
+STREAMED: Final = frozenset({"PutObject", "UploadPart"})
+"""The operations whose bodies flow to the origin while they arrive, and so must arrive no faster than that."""
 _NO_ACLS: Final = "Objects in a shared bucket have no ACLs; use a bucket policy."
 _OWNERS_ONLY: Final = ("private", "bucket-owner-full-control")
 _UNPROBED: Final = ("x-amz-if-match-size", "x-amz-if-match-last-modified-time", "x-amz-if-match-initiated-time")

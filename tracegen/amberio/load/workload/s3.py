@@ -114,7 +114,7 @@ class S3:
             target = f"{_target(write.path)}?partNumber={number}&uploadId={quote(upload)}"
             copied = _copied(write, piece)
             response = await connection.request("PUT", target, copied, b"" if copied else piece, deadline_s)
-            if response.status != 200:
+            if response.status != 200 or b"<Error>" in response.body:
                 return replace(refused(response), outcome="failed")
             etags[number] = (_text(response, "ETag") if copied else None) or header(response, b"etag")
         if write.hold_s:
@@ -323,6 +323,8 @@ def _written(response: Response, etag: str | None, *, deleted: bool | None, note
     if response.status != 200:
         return refused(response)
     number = generation(response)
+    if number is None and header(response, b"transfer-encoding"):  # A response that began early lacks its headers.
+        return Result("unknown", 200)
     if number is None:
         return unexpected(response, "no x-amberio-generation")
     return Result("ok", 200, number, bare(etag), deleted=deleted, note=note, version=_version(response))
