@@ -13,10 +13,14 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Final, cast
+
+from tracegen.core.bandwidth import PIECE_BYTES, Channel, in_pieces
 
 HOST: Final = "127.0.0.1"
 HELD_BYTES_MAX: Final = 1 << 20  # how much a pipe buffers before it stops reading from its source
+UNSENT_BYTES_MAX: Final = 4 * PIECE_BYTES  # the same for bytes that wait for a limited channel
 _RESET: Final = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset
 
 
@@ -32,7 +36,7 @@ def reset(transport: asyncio.BaseTransport) -> None:
 
 
 class LoopbackWire:
-    """A `Wire` that can cut, stall or delay the bytes that the proxies carry from node `source` to node `target`."""
+    """A `Wire` that can cut, stall, delay or limit the bytes that proxies carry from node `source` to node `target`."""
 
     def __init__(self, source: str, target: str) -> None:
         self.source = source
@@ -40,6 +44,7 @@ class LoopbackWire:
         self.is_cut = False
         self.is_stalled = False
         self.delay_s = 0.0
+        self.channel: Channel | None = None
         self.passed_bytes = 0
         self.pipes: set[_Pipe] = set()
         self.dialled: set[_Proxied] = set()
@@ -66,6 +71,11 @@ class LoopbackWire:
     def delay(self, delay_s: float, jitter_s: float, seed: str) -> None:
         self._draw = random.Random(f"{seed}/{self.source}>{self.target}")
         self.delay_s, self._jitter_s = delay_s, jitter_s
+
+    def limit(self, channel: Channel | None) -> None:
+        if self.channel:
+            self.channel.lift()
+        self.channel = channel
 
     def drop_connections(self) -> int:
         dropped = tuple(self.dialled)
@@ -95,6 +105,7 @@ class _Pipe:
         self._proxied = proxied
         self._held: deque[tuple[float, bytes | _Last]] = deque()
         self._held_bytes = 0
+        self._unsent_bytes = 0
         self._timer: asyncio.TimerHandle | None = None
         self._loop = asyncio.get_running_loop()
         self._sink_is_full = False
@@ -104,6 +115,20 @@ class _Pipe:
         wire.pipes.add(self)
 
     def feed(self, chunk: bytes | _Last) -> None:
+        if (channel := self._wire.channel) is None:
+            self._propagate(chunk)
+            return
+        for piece in in_pieces(chunk) if isinstance(chunk, bytes) else [chunk]:
+            self._unsent_bytes += _size_bytes(piece)
+            channel.send(self, _size_bytes(piece), partial(self._sent, piece))
+        self._hold_source()
+
+    def _sent(self, piece: bytes | _Last) -> None:
+        self._unsent_bytes -= _size_bytes(piece)
+        self._propagate(piece)
+        self._hold_source()
+
+    def _propagate(self, chunk: bytes | _Last) -> None:
         if self.sink is not None and self.sink.is_closing():
             return
         if isinstance(chunk, bytes) and not self._held and self.sink is not None and self._wire.is_plain:
@@ -141,6 +166,8 @@ class _Pipe:
     def close(self) -> None:
         self._wire.pipes.discard(self)
         self._held.clear()
+        if self._wire.channel:
+            self._wire.channel.drop(self)
         if self._timer is not None:
             self._timer.cancel()
 
@@ -165,7 +192,7 @@ class _Pipe:
     def _hold_source(self) -> None:
         if self.source is None or self.source.is_closing():
             return
-        wanted = not self._sink_is_full and self._held_bytes < HELD_BYTES_MAX
+        wanted = not self._sink_is_full and self._held_bytes < HELD_BYTES_MAX and self._unsent_bytes < UNSENT_BYTES_MAX
         if self.source.is_reading() and not wanted:
             self.source.pause_reading()
         elif wanted and not self.source.is_reading():

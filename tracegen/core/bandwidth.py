@@ -10,13 +10,18 @@ import contextvars
 import math
 from collections import deque
 from collections.abc import Callable, Hashable
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Self
 
 PIECE_BYTES: Final = 16 * 1024
 """The size of the pieces in which a receiver should get a body, so that it sees progress."""
 BYTES_PER_MBIT: Final = 125_000
 _TICK_S: Final = 1e-6
 """The time by which a piece may be early, so that rounding cannot set a timer for the present again and again."""
+
+
+def in_pieces(content: bytes) -> list[bytes]:
+    """Cut bytes into pieces of at most `PIECE_BYTES`."""
+    return [content[at : at + PIECE_BYTES] for at in range(0, len(content), PIECE_BYTES)]
 
 
 class _Piece(NamedTuple):
@@ -30,7 +35,7 @@ class Channel:
     """One direction of a `SharedLink`.
 
     Attributes:
-        bytes_per_s: The rate, which is infinite without a limit. Change it with `limit`.
+        bytes_per_s: The rate, which is infinite without a limit.
         sent_bytes: The size of all pieces that have been sent.
     """
 
@@ -44,11 +49,10 @@ class Channel:
         self._sent: deque[_Piece] = deque()
         self._timer: asyncio.TimerHandle | None = None
 
-    def limit(self, bytes_per_s: float) -> None:
-        """Change the rate, also for the pieces that are being sent."""
-        self._advance()
-        self.bytes_per_s = bytes_per_s
-        self._set_timer()
+    def lift(self) -> None:
+        """End the limit. All queued pieces are sent before this returns, so later bytes cannot overtake them."""
+        self.bytes_per_s = math.inf
+        self._report()
 
     def send(self, flow: Hashable, size_bytes: int, on_sent: Callable[[], object]) -> None:
         """Queue a piece behind the others of its flow, such as a connection, and call `on_sent` once it is sent."""
@@ -118,8 +122,16 @@ class SharedLink:
         self.up, self.down = Channel(up_bytes_per_s), Channel(down_bytes_per_s)
         self.round_trip_s = round_trip_s
 
+    @classmethod
+    def in_mbit(cls, up_mbit_per_s: float, down_mbit_per_s: float, round_trip_ms: float) -> Self:
+        """Return a link from figures in the units in which providers state them."""
+        return cls(up_mbit_per_s * BYTES_PER_MBIT, down_mbit_per_s * BYTES_PER_MBIT, round_trip_ms / 1000)
+
+    def __str__(self) -> str:
+        return f"the link carried {self.up.sent_bytes} bytes up and {self.down.sent_bytes} down"
+
     def lift(self) -> None:
         """End the limits, so that whatever is queued is sent at once."""
         self.round_trip_s = 0.0
-        self.up.limit(math.inf)
-        self.down.limit(math.inf)
+        self.up.lift()
+        self.down.lift()

@@ -15,7 +15,7 @@ from typing import Literal, Protocol, runtime_checkable
 
 import msgspec
 
-from tracegen.core.bandwidth import SharedLink
+from tracegen.core.bandwidth import Channel, SharedLink
 from tracegen.core.errors import HitByAnotherFault
 
 Link = tuple[str, str]
@@ -89,6 +89,12 @@ class Wire(Protocol):
     def delay(self, delay_s: float, jitter_s: float, seed: str) -> None:
         """Delay the link's bytes by `delay_s`, with random jitter drawn from `seed`, and keep their order."""
 
+    def limit(self, channel: Channel | None) -> None:
+        """Send the link's bytes through a channel, whose rate all its users share, or through none.
+
+        This ends the limit of the link's previous channel. `open` leaves the channel in place.
+        """
+
     def drop_connections(self) -> int:
         """Reset the currently open connections from the source node to the target, and return their number."""
 
@@ -134,6 +140,12 @@ class RouteFaults:
     malform: float = 0.0
     alter: float = 0.0
     link: SharedLink | None = None
+
+    def lift_link(self) -> None:
+        """End the limit of the route's link, if it has one, also for the transfers that are under way."""
+        if self.link:
+            self.link.lift()
+        self.link = None
 
     def refuses(self, key: str) -> bool:
         """Return whether this key is among the share of keys (`refuse`) to which the origin denies access.

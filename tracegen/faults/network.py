@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import Final, Protocol
 
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import Cluster, Link, PluginCluster, ProbeResult
 from tracegen.core.nemesis import PROBE_TIMEOUT_S, C, Capability, Effect, Nemesis
 
@@ -176,6 +177,33 @@ class Delay(_LinkFault[Cluster]):
         return Effect(bool(probes) and are_late, _describe(self.links, probes))
 
 
+class Bandwidth(_LinkFault[Cluster]):
+    """A fault that puts the targets behind one slow link to the other nodes, which all their connections share."""
+
+    name = "bandwidth"
+    predicate = "is behind a link of limited bandwidth"
+    needs = Capability.PROXIES
+    parameters = ("up_mbit_per_s", "down_mbit_per_s", "round_trip_ms", "when")
+    may_hit_all = True
+
+    async def inject(self) -> None:
+        spec = self.spec
+        link = self._link = SharedLink.in_mbit(spec.up_mbit_per_s, spec.down_mbit_per_s, spec.round_trip_ms)
+        for source, target in self.links:
+            wire = self.cluster.wire(source, target)
+            wire.limit(link.up if source in self.nodes else link.down)
+            wire.delay(link.round_trip_s / 2, 0.0, self.seed)
+
+    async def hold(self) -> Effect:
+        await self.wait_out()
+        return Effect(self._link.up.sent_bytes + self._link.down.sent_bytes > 0, str(self._link))
+
+    async def heal(self) -> None:
+        for link in self.links:
+            self.cluster.wire(*link).limit(None)
+        await super().heal()
+
+
 class Drop(Nemesis[Cluster]):
     """A fault that resets all connections on the targets' links every `period_s`. Nodes may reconnect at once."""
 
@@ -268,4 +296,4 @@ def _describe(links: Sequence[Link], probes: Sequence[ProbeResult]) -> str:
     return ", ".join(f"{source}>{target} {probe}" for (source, target), probe in zip(links, probes, strict=True))
 
 
-NEMESES: Final = (Partition, OneWay, Flap, Delay, Drop, PacketLoss, Mangle, HalfOpen)
+NEMESES: Final = (Partition, OneWay, Flap, Delay, Bandwidth, Drop, PacketLoss, Mangle, HalfOpen)

@@ -3,6 +3,7 @@
 import asyncio
 from typing import ClassVar, Final
 
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import Cluster, ControlledOrigin, OriginWithOtherWriters, ProbeResult, RouteFaults
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import PROBE_TIMEOUT_S, Capability, Effect, Nemesis, per_node
@@ -79,6 +80,32 @@ class OriginSlow(_OriginFault):
     async def heal(self) -> None:
         for route in self.routes:
             route.slow_s = route.slow_jitter_s = 0.0
+
+
+class OriginBandwidth(_OriginFault):
+    """A fault that puts the targets behind one slow link to the origin, which all their transfers share.
+
+    With `until = "shipped"`, the link stays slow after the fault, and the nodes must ship their backlog over it.
+    """
+
+    name = "origin_bandwidth"
+    predicate = "reaches the origin over a link of limited bandwidth"
+    parameters = ("up_mbit_per_s", "down_mbit_per_s", "round_trip_ms", "until")
+
+    async def inject(self) -> None:
+        spec = self.spec
+        self._link = SharedLink.in_mbit(spec.up_mbit_per_s, spec.down_mbit_per_s, spec.round_trip_ms)
+        for route in self.routes:
+            route.link = self._link
+
+    async def hold(self) -> Effect:
+        await self.wait_out()
+        return Effect(self._link.up.sent_bytes > 0, str(self._link))
+
+    async def heal(self) -> None:
+        if self.spec.until == "end":
+            for route in self.routes:
+                route.lift_link()
 
 
 class _RequestFault(_OriginFault):
@@ -227,5 +254,6 @@ NEMESES: Final = (
     OriginDeny,
     OriginMalform,
     OriginAlter,
+    OriginBandwidth,
     ForeignWriter,
 )

@@ -6,6 +6,7 @@ early.
 
 import asyncio
 import hashlib
+import math
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -24,7 +25,9 @@ from tracegen.amberio.cluster.origin.records import is_reserved
 from tracegen.amberio.cluster.scripting import BrokenPromise
 from tracegen.amberio.load.workload.client import Shared
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, AmberioScenario, OriginShape
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import ControlledOrigin, OriginChange, OriginEntry, Response
+from tracegen.core.recovery import RECOVERY_FACTOR
 
 SHIPPED_S: Final = 60.0
 """The time within which the origin must match the cluster after all faults are healed.
@@ -33,6 +36,9 @@ This covers a node's longest wait before it retries an origin that was down (hal
 that it left to another node, and one more check after the maximum lifetime of a request.
 """
 POLL_S: Final = 0.2
+DRAIN_POLL_S: Final = 2.0
+REQUEST_BYTES: Final = 1000
+"""An allowance for the headers that a shipment sends and receives."""
 ASK_S: Final = 5.0
 LINES_MAX: Final = 20
 BLOBS: Final = "/_/api/v1/blobs"
@@ -90,6 +96,34 @@ async def audit(shared: Shared, scenario: AmberioScenario, operations: Sequence[
     if len(problems) > LINES_MAX:
         problems = [*problems[:LINES_MAX], f"... and {len(problems) - LINES_MAX} more of the origin"]
     return problems
+
+
+async def drain(shared: Shared, link: SharedLink, factor: int) -> list[str]:
+    """Wait until the nodes have shipped their backlog over a slow link, and return a message if it stops shrinking.
+
+    The nodes may begin after `SHIPPED_S`. Then they get `RECOVERY_FACTOR` times as long as the link needs for the
+    backlog. That time is counted anew for whatever is left, so a good start does not excuse a later standstill. Call
+    this after all other faults are healed and the clients have stopped. `factor` is the number of replicas.
+    """
+    clock, end_s, complaint = asyncio.get_running_loop().time, math.inf, ""
+    since_s = was_sent_bytes = 0.0
+    slower_rate = min(link.up.bytes_per_s, link.down.bytes_per_s)
+    while True:
+        states = [await _state(shared, node) for node in shared.cluster.nodes]
+        objects, sizes = sum(state.pending for state in states), [state.pending_bytes for state in states]
+        if not objects:
+            return []
+        left_bytes = max(*sizes, sum(sizes) // factor)
+        needs_s = left_bytes / link.up.bytes_per_s + objects * (link.round_trip_s + REQUEST_BYTES / slower_rate)
+        if (due_s := clock() + SHIPPED_S + RECOVERY_FACTOR * needs_s) < end_s:
+            end_s, since_s, was_sent_bytes = due_s, clock(), link.up.sent_bytes
+            complaint = f"{left_bytes} bytes, for which the link needs {needs_s:.0f} s"
+        if clock() > end_s:
+            return [
+                f"the backlog makes no progress on a slow link: of {complaint}, {left_bytes} are left after "
+                f"{clock() - since_s:.0f} s, in which the nodes sent {link.up.sent_bytes - was_sent_bytes:.0f} bytes"
+            ]
+        await asyncio.sleep(DRAIN_POLL_S)
 
 
 async def _await_shipping(

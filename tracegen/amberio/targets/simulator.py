@@ -28,6 +28,8 @@ from tracegen.runner.run import execute
 NAME: Final = "sim"
 TIMEOUT_S: Final = 300.0
 """The virtual seconds that a run may take beyond its load; a task that still waits then will wait forever."""
+SHIPPING_S: Final = 24 * 3600.0
+"""The additional time for a backlog on a slow link, which `origin_audit.drain` bounds by the backlog's size."""
 
 
 def simulate(
@@ -62,7 +64,8 @@ def simulate(
         return report
     is_small, has_few_keys = scenario.cluster.limits == "small", len(scenario.keys) <= FEW_KEYS
     advanced = draw_advanced(seed, is_small=is_small, has_few_keys=has_few_keys)
-    with simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
+    shipping_s = SHIPPING_S if any(fault.until == "shipped" for fault in scenario.faults) else 0.0
+    with simulation(seed, scenario.duration_s + shipping_s + TIMEOUT_S) as sim:
         deployment = SimDeployment(
             sim,
             run_paths,

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from checker.resources import package_directory
 from tracegen.backends.agent import AGENT_PORT
 from tracegen.backends.docker.engine import engine_errors
+from tracegen.core.bandwidth import Channel
 from tracegen.core.errors import HarnessError
 
 if TYPE_CHECKING:
@@ -188,7 +189,7 @@ class PacketFilter:
 class FilteredWire:
     """A `Wire`, which is one direction of a link between nodes, whose faults a packet filter injects.
 
-    A filter can only cut or stall the link, so `delay` and `drop_connections` raise `HarnessError`.
+    A filter can only cut or stall the link, so `delay`, `limit` and `drop_connections` raise `HarnessError`.
     """
 
     def __init__(self, source: str, target: str, packets: PacketFilter) -> None:
@@ -215,6 +216,10 @@ class FilteredWire:
 
     def delay(self, delay_s: float, jitter_s: float, seed: str) -> None:
         raise HarnessError("a packet filter cannot delay; this link needs the harness's proxy")
+
+    def limit(self, channel: Channel | None) -> None:
+        if channel:
+            raise HarnessError("a packet filter cannot limit the bandwidth; this link needs the harness's proxy")
 
     def drop_connections(self) -> int:
         raise HarnessError("a packet filter cannot end a connection; this link needs the harness's proxy")

@@ -63,6 +63,7 @@ from tracegen.amberio.cluster.sim.vfs import SimDisk
 from tracegen.amberio.cluster.upgrades import AmberioUpgrades
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, NO_ORIGIN, ClusterShape, OriginShape, SharedOriginShape
 from tracegen.backends.sim.loop import Owner, SimLoop
+from tracegen.core.bandwidth import Channel
 from tracegen.core.cluster import ExistingObject, NodeState, ProbeResult, Response
 from tracegen.core.errors import HitByAnotherFault, Lost, NotSent
 from tracegen.core.run_paths import RunPaths
@@ -111,6 +112,11 @@ class SimWire:
 
     def delay(self, delay_s: float, jitter_s: float, seed: str) -> None:
         self.way.delay_s, self.way.jitter_s = delay_s, jitter_s
+
+    def limit(self, channel: Channel | None) -> None:
+        if self.way.channel:
+            self.way.channel.lift()
+        self.way.channel = channel
 
     def drop_connections(self) -> int:
         return self._network.reset(self._source, self._target)

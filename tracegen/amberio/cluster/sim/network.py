@@ -18,6 +18,7 @@ from impl.cluster.secret import Secret
 from impl.cluster.wire import HEADER, RECORD, Seal, record
 from tracegen.backends.sim.glitch import Glitch, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.bandwidth import Channel
 
 SWITCHING: Final = b"HTTP/1.1 101 "
 CONTROL: Final = b'"channel":"control"'
@@ -51,6 +52,7 @@ class Way:
         self.is_mute = False
         self.delay_s = 0.0
         self.jitter_s = 0.0
+        self.channel: Channel | None = None
         self.drop = 0.0
         self.double = 0.0
         self.overtake = 0.0
@@ -319,6 +321,12 @@ class SimNetwork:
 
     def carry(self, end: Stream, way: Way, data: bytes) -> None:
         """Schedule the arrival of bytes written at `end`, subject to the latency and faults of the link `way`."""
+        if way.channel:
+            way.channel.send(end, len(data), lambda: self._propagate(end, way, data))
+        else:
+            self._propagate(end, way, data)
+
+    def _propagate(self, end: Stream, way: Way, data: bytes) -> None:
         if way.is_stalled:
             way.held.append((end, data))
             return
@@ -345,6 +353,12 @@ class SimNetwork:
 
     def ended(self, end: Stream, way: Way) -> None:
         """Notify the opposite end that `end` has been closed, after all earlier data has arrived."""
+        if way.channel:
+            way.channel.send(end, 0, lambda: self._propagate_end(end, way))
+        else:
+            self._propagate_end(end, way)
+
+    def _propagate_end(self, end: Stream, way: Way) -> None:
         if way.is_stalled:
             way.held.append((end, None))
             return
@@ -363,9 +377,9 @@ class SimNetwork:
         held, way.held = way.held, []
         for end, data in held:
             if data is None:
-                self.ended(end, way)
+                self._propagate_end(end, way)
             else:
-                self.carry(end, way, data)
+                self._propagate(end, way, data)
 
     def reset(self, source: str, target: str) -> int:
         """Reset both ends of all connections from `source` to `target`, including probes, and return their number."""

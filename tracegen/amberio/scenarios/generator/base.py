@@ -336,6 +336,11 @@ def _weighted(rng: random.Random, weights: dict[int, int]) -> int:
 
 ORIGIN_SHARE: Final = 0.35
 """The share of seeds whose cluster has an origin."""
+OF_ORIGINS: Final = (
+    *("origin_down", "origin_slow", "origin_throttle", "origin_lost_response", "origin_cut", "origin_late"),
+    *("origin_refuse", "origin_gateway", "origin_deny", "origin_malform", "origin_alter"),
+)
+"""The origin's faults that any seed may draw. Others have profiles of their own, so that seeds keep their meaning."""
 ORIGIN_FAULT_COUNTS: Final = {0: 15, 1: 35, 2: 30, 3: 20}
 MODES: Final = ("write_through", "write_back")
 REQUEST_LIFETIME_S: Final = (1.0, 3.0)
@@ -360,7 +365,7 @@ def draw_origin(
         evict_above_bytes=rng.choice((0, 1, 200_000)),
         request_lifetime_s=rng.choice(REQUEST_LIFETIME_S),
     )
-    kinds = rng.sample(ORIGIN_NEMESES, _weighted(rng, ORIGIN_FAULT_COUNTS))
+    kinds = rng.sample(OF_ORIGINS, _weighted(rng, ORIGIN_FAULT_COUNTS))
     return origin, [draw_origin_fault(rng, shape, origin, kind, duration_s) for kind in kinds]
 
 

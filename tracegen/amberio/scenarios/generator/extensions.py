@@ -10,6 +10,7 @@ from typing import Final
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.codes import shape_of
 from tracegen.amberio.scenarios.generator.base import (
+    OF_ORIGINS,
     QUIET_S,
     RESPONSE_MS,
     are_independent,
@@ -19,6 +20,7 @@ from tracegen.amberio.scenarios.generator.base import (
 )
 from tracegen.amberio.scenarios.scenario import (
     NO_ORIGIN,
+    REQUEST_LIFETIME_S_MAX,
     AmberioScenario,
     ClusterShape,
     LoadShape,
@@ -351,6 +353,48 @@ def lookups(seed: int) -> AmberioScenario:
     )
 
 
+# -- a slow link to the origin
+
+MBIT_PER_S: Final = (0.25, 0.5, 2.0)
+ROUND_TRIPS_MS: Final = (10.0, 100.0, 600.0)
+LINK_BODY_BYTES: Final = (20_000, 200_000, 1_000_000)
+"""The choices for the size of the largest bodies."""
+LINK_KEYS: Final = (4, 40)
+LINK_OPERATIONS: Final = 60
+
+
+def slow_link(seed: int) -> AmberioScenario:
+    """Return a random scenario whose nodes share a slow link to their origin, until they have shipped everything.
+
+    Whether a transfer ends in time depends on the true timeouts, so the nodes have those. A late write would then be
+    repaired only after a quarter of an hour, so none is drawn.
+    """
+    rng = random.Random(f"{seed}/swarm/link")
+    scenario = _draw_until(seed, lambda each: each.origin.is_there and each.cluster.nodes <= 3)
+    up, down, round_trip_ms = rng.choice(MBIT_PER_S), rng.choice(MBIT_PER_S), rng.choice(ROUND_TRIPS_MS)
+    link = FaultSpec("origin_bandwidth", 0.0, scenario.duration_s, target="all", until="shipped")
+    link = replace(link, up_mbit_per_s=up, down_mbit_per_s=down, round_trip_ms=round_trip_ms)
+    load, body_bytes = scenario.workload, rng.choice(LINK_BODY_BYTES)
+    clients = load.clients_per_node * scenario.cluster.nodes
+    load = replace(
+        load,
+        keys=rng.randint(*LINK_KEYS),
+        hot_share=0.0,
+        rate_per_s=round(LINK_OPERATIONS / scenario.duration_s, 1),
+        think_ms=round(1000 * scenario.duration_s * clients / LINK_OPERATIONS, 1),
+        mix={**load.mix, "put": sum(load.mix.values())},
+        sizes=(SizeRange(1, 1, 2000), SizeRange(4, body_bytes // 2, body_bytes)),
+    )
+    return replace(
+        scenario,
+        # Frequent passes over parts and tombstones would take most of the CPU time of a run that lasts for minutes.
+        cluster=replace(scenario.cluster, slots=2, parts_grace_s=0.0, tombstone_grace_s=0.0),
+        workload=load,
+        origin=replace(scenario.origin, request_lifetime_s=REQUEST_LIFETIME_S_MAX),
+        faults=(link, *(fault for fault in scenario.faults if fault.nemesis != "origin_late")),
+    )
+
+
 # -- shared buckets
 
 PINS_SHARE: Final = 0.4
@@ -386,7 +430,7 @@ def shared_buckets(seed: int) -> AmberioScenario:
     scenario = rng.choice((draw, draw, draw, glitches, brief))(seed)
     shape, duration_s = replace(scenario.cluster, code="none", later_code="same"), scenario.duration_s
     faults = [fault for fault in scenario.faults if fault.nemesis not in (*ORIGIN_NEMESES, *OF_PARTS)]
-    for kind in rng.sample([kind for kind in ORIGIN_NEMESES if kind != "foreign_writer"], rng.randint(0, 3)):
+    for kind in rng.sample(OF_ORIGINS, rng.randint(0, 3)):
         faults.append(draw_origin_fault(rng, shape, OriginShape(request_lifetime_s=1.0), kind, duration_s))
     if rng.random() < OVERTAKING_SHARE:
         faults = _instead(faults, _overtaking(rng, duration_s, "all"))

@@ -30,7 +30,7 @@ KEYS_MAX: Final = 12
 SHARED_KEYS_MAX: Final = 4
 IDLE_GRACE_S: Final = 2.0
 """The grace period of parts in a run without any. It sets the interval of passes that would cost half of the run."""
-OF_TIMING: Final = ("glitches", "rivals", "origin_slow")
+OF_TIMING: Final = ("glitches", "rivals", "origin_slow", "origin_bandwidth")
 """The nemeses that mainly reorder the steps of a run. They do not count among its kinds of fault."""
 BRIEF_GRACE_S: Final = (0.2, 0.5)
 

@@ -6,9 +6,10 @@ Each fault begins within the next few requests, and lasts for some dozens of req
 from typing import Final
 
 from tracegen.amberio.model.steps import Document
+from tracegen.amberio.scenarios.generator.base import OF_ORIGINS
 from tracegen.amberio.sequences.draws.draw import Draw, draws
 from tracegen.core.nemesis import ANY_EVENT
-from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
+from tracegen.faults.registry import NEMESES
 
 _WITH_TRIGGERS: Final = ("kill", "power_cut", "pause", "restart", "partition")
 _OF_ANY_CLUSTER: Final = (
@@ -20,7 +21,7 @@ _OF_ANY_CLUSTER: Final = (
     "mangle",
     "slow_disk",
 )
-_OF_ORIGINS: Final = tuple(name for name in ORIGIN_NEMESES if name != "origin_refuse")
+_OF_ORIGINS: Final = tuple(name for name in OF_ORIGINS if name != "origin_refuse")
 """The faults that clients see as an outage. The model does not predict which keys `origin_refuse` denies."""
 
 

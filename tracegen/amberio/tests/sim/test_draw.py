@@ -97,11 +97,13 @@ def test_drawing_an_origin_adds_only_the_origin_and_valid_origin_faults(seed: in
 
 def test_a_thousand_seeds_cover_the_faults_operations_and_cluster_shapes() -> None:
     drawn = [draw(seed) for seed in MANY]
-    every = {*OF_NODES, *OF_LINKS, *ORIGIN_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
+    every = {*OF_NODES, *OF_LINKS, *base.OF_ORIGINS, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
     assert {fault.nemesis for one in drawn for fault in one.faults} == every
     not_drawn = {
         "memory_limit",
         "packet_loss",
+        "bandwidth",
+        "origin_bandwidth",
         "glitches",
         "rivals",
         "foreign_writer",
