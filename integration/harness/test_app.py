@@ -16,7 +16,7 @@ from integration.support.moto_server import Moto, running
 from tracegen.cli.app import check_application
 from tracegen.cli.ci_job import run_job
 from tracegen.cli.main import app
-from tracegen.systems.application.faults import FAULTS
+from tracegen.faults.s3 import FAULTS
 
 APPS: Final = Path(__file__).parents[2] / "examples/apps"
 TOY: Final = APPS / "toy"

@@ -1,7 +1,6 @@
 """The proxy of `tracegen app` writes a log that TLC accepts, with a real client and a real store."""
 
 import asyncio
-from functools import partial
 from typing import Any
 
 import boto3
@@ -12,11 +11,11 @@ from checker.bucket.log import BucketLog
 from checker.bucket.replay import check_logs
 from checker.tla import tlc
 from integration.support.moto_server import running
+from tracegen.backends.s3.effects import delete_half
+from tracegen.backends.s3.messages import BUCKET
 from tracegen.core.history import RunClock
-from tracegen.systems.application.injection import _delete_half
 from tracegen.systems.application.lane import Lane
-from tracegen.systems.application.messages import BUCKET
-from tracegen.systems.application.proxy import Exchange, Proxy
+from tracegen.systems.application.recording import BucketRecorder, Exchange
 from tracegen.systems.s3.session import S3Target
 
 pytestmark = pytest.mark.gate
@@ -37,24 +36,24 @@ def test_an_object_returns_when_the_marker_of_a_batch_is_deleted(is_quiet: bool,
     async def recorded(url: str) -> BucketLog:
         async def handle(exchange: Exchange) -> None:
             fails = is_partial and exchange.request.operation == "DeleteObjects"
-            await exchange.respond(await proxy.execute(exchange, partial(_delete_half, exchange) if fails else None))
+            exchange.respond(await recorder.execute(exchange, delete_half if fails else None))
 
         lane = Lane(S3Target((url,), credentials=Credentials("key", "secret")), is_versioned=True)
         await lane.empty()
-        proxy = Proxy("undo", lane, RunClock(), handle)
+        recorder = BucketRecorder("undo", lane, RunClock(), handle)
         try:
             s3 = boto3.client(
                 "s3",
                 "us-east-1",
-                endpoint_url=await proxy.listen("writer"),
+                endpoint_url=await recorder.listen("writer"),
                 aws_access_key_id="key",
                 aws_secret_access_key="secret",
             )
             await asyncio.to_thread(delete_and_undo, s3, is_quiet)
         finally:
-            await proxy.drain()
+            await recorder.drain()
             await lane.delete()
-        return proxy.log
+        return recorder.log
 
     with running() as store:
         log = asyncio.run(recorded(store.url))

@@ -5,7 +5,6 @@ statement about an object.
 """
 
 import hashlib
-import random
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -81,51 +80,16 @@ ENDLESS_DOCUMENTS: Final[tuple[Response, ...]] = (
 )
 
 
-def _digests_of_other_bytes(headers: Mapping[str, str], stored: bytes) -> dict[str, str]:
-    """Return the response headers for a PutObject that a faulty origin accepts, but stores with other bytes.
+def confirmations_of_other_bytes(headers: Mapping[str, str], stored: bytes) -> tuple[Response, ...]:
+    """Return the responses to a PutObject that a faulty origin accepts, but stores with other bytes.
 
     Under SSE-KMS, the ETag says nothing about the bytes, so only the checksum can show that. The result is empty if
     such a request has no checksum, because any response would then look like a true success.
     """
     other = stored + b"?"
-    etag = {"etag": f'"{hashlib.md5(other, usedforsecurity=False).hexdigest()}"'}
-    if not headers.get("x-amz-server-side-encryption", "").startswith("aws:kms"):
-        return etag
-    return etag | {_CHECKSUM: b64encode(hashlib.sha256(other).digest()).decode()} if _CHECKSUM in headers else {}
-
-
-def draw_response(
-    route: OriginRoute, rng: random.Random, method: str, key: str, headers: Mapping[str, str], stored: bytes | None
-) -> Response | None:
-    """Decide at random whether a fault answers a request in place of the origin, and count the fault if so.
-
-    Args:
-        route: The faults between one node and its origin, with their probabilities and counters.
-        rng: The source of randomness.
-        method: The request's HTTP method.
-        key: The object's key, or "" in a request for the bucket.
-        headers: The request's headers, with names in lower case.
-        stored: The body of a PutObject, or None for any other operation.
-
-    Returns:
-        The faulty response, or None if the origin should execute the request.
-    """
-
-    def is_hit(fault: str) -> bool:
-        share = getattr(route.faults, fault)
-        if not share or rng.random() >= share:
-            return False
-        route.done[fault] += 1
-        return True
-
-    if is_hit("gateway"):
-        return rng.choice(GATEWAY_PAGES)
-    if is_hit("deny"):
-        return rng.choice(DENIALS)
-    if method in ("GET", "HEAD") and is_hit("malform"):
-        malformed: tuple[Response, ...] = MALFORMED_OBJECTS if key else MALFORMED_LISTS
-        return rng.choice(malformed + ENDLESS_DOCUMENTS)
-    if stored is not None and route.faults.alter:
-        digests = _digests_of_other_bytes(headers, stored)
-        return _response(200, "", digests) if digests and is_hit("alter") else None
-    return None
+    digests = {"etag": f'"{hashlib.md5(other, usedforsecurity=False).hexdigest()}"'}
+    if headers.get("x-amz-server-side-encryption", "").startswith("aws:kms"):
+        if _CHECKSUM not in headers:
+            return ()
+        digests[_CHECKSUM] = b64encode(hashlib.sha256(other).digest()).decode()
+    return (_response(200, "", digests),)

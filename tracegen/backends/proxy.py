@@ -35,6 +35,12 @@ def reset(transport: asyncio.BaseTransport) -> None:
     cast(asyncio.Transport, transport).abort()
 
 
+def shrink_buffer(transport: asyncio.BaseTransport) -> None:
+    """Let the kernel accept only a little more than the proxy has read, so that a sender feels a limited link."""
+    if not transport.is_closing():
+        transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, UNSENT_BYTES_MAX)
+
+
 class LoopbackWire:
     """A `Wire` that can cut, stall, delay or limit the bytes that proxies carry from node `source` to node `target`."""
 
@@ -118,6 +124,8 @@ class _Pipe:
         if (channel := self._wire.channel) is None:
             self._propagate(chunk)
             return
+        if self.source is not None:
+            shrink_buffer(self.source)
         for piece in in_pieces(chunk) if isinstance(chunk, bytes) else [chunk]:
             self._unsent_bytes += _size_bytes(piece)
             channel.send(self, _size_bytes(piece), partial(self._sent, piece))

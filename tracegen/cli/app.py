@@ -21,8 +21,8 @@ from tracegen.cli.s3 import parse_target
 from tracegen.core.calling import run_interruptibly
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import new_run
+from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.clients import open_application
-from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.planning import Selection, Shard
 from tracegen.systems.application.run import run_application
 from tracegen.systems.application.schedule import parse_schedule

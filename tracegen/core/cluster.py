@@ -122,6 +122,7 @@ class RouteFaults:
     - `deny`: the origin responds that the access key is revoked or has expired, or that the bucket is missing.
     - `malform`: the response to a read lacks fields, has impossible sizes, or never ends.
     - `alter`: a PutObject is confirmed with the ETag of other bytes, and its own bytes are not stored.
+    - `error`, `conflict`, `error_in_200`, `abort`, `short_page`, `partial_delete`: see `tracegen.faults.s3.ON_ROUTES`.
     - `link`: requests and responses cross this link. Routes that have the same link share its bandwidth.
     """
 
@@ -139,6 +140,12 @@ class RouteFaults:
     deny: float = 0.0
     malform: float = 0.0
     alter: float = 0.0
+    error: float = 0.0
+    conflict: float = 0.0
+    error_in_200: float = 0.0
+    abort: float = 0.0
+    short_page: float = 0.0
+    partial_delete: float = 0.0
     link: SharedLink | None = None
 
     def lift_link(self) -> None:
@@ -167,6 +174,10 @@ class OriginRoute:
     done: Counter[str] = field(default_factory=Counter)
     flaw: str = "none"
     """The store's deviation from S3 throughout the run, as a name from `tracegen.backends.origin_flaws`."""
+    lasting: dict[tuple[str, str], list[str]] = field(default_factory=dict)
+    """The faults that await the retries of a request, by its operation and key."""
+    conflicted_uploads: set[str] = field(default_factory=set)
+    """The uploads whose completion has got a 409. It always will, because S3 requires a new upload after that."""
 
 
 class OriginEntry(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Faults on the routes from the nodes to their S3 origin."""
+"""Faults on the routes from the nodes to their S3 origin. Those that hit single requests draw the rows of s3.py."""
 
 import asyncio
 from typing import ClassVar, Final
@@ -216,6 +216,54 @@ class OriginAlter(_RequestFault):
     setting = "alter"
 
 
+class OriginError(_RequestFault):
+    """A fault in which some requests get a 500 or a 503, once or also when retried. Some writes are executed."""
+
+    name = "origin_error"
+    predicate = "gets server errors from the origin"
+    setting = "error"
+
+
+class OriginConflict(_RequestFault):
+    """A fault in which some conditional writes get a 409. An upload can then no longer be completed."""
+
+    name = "origin_conflict"
+    predicate = "gets conflicts from the origin"
+    setting = "conflict"
+
+
+class OriginErrorIn200(_RequestFault):
+    """A fault in which some copies and completions get an error inside a 200 response, executed or not."""
+
+    name = "origin_error_in_200"
+    predicate = "gets errors inside the origin's 200 responses"
+    setting = "error_in_200"
+
+
+class OriginAbortedUpload(_RequestFault):
+    """A fault in which some parts and completions find that a lifecycle rule has aborted their upload."""
+
+    name = "origin_aborted_upload"
+    predicate = "has its uploads aborted by the origin"
+    setting = "abort"
+
+
+class OriginShortPage(_RequestFault):
+    """A fault in which some lists get a short or an empty page, which says that more follows."""
+
+    name = "origin_short_page"
+    predicate = "gets short pages from the origin"
+    setting = "short_page"
+
+
+class OriginPartialDelete(_RequestFault):
+    """A fault in which some batches of deletions fail for half of their keys."""
+
+    name = "origin_partial_delete"
+    predicate = "has its deletions fail in part at the origin"
+    setting = "partial_delete"
+
+
 class ForeignWriter(_OriginFault):
     """A fault in which another writer overwrites some keys at the origin, and restores them at the end.
 
@@ -254,6 +302,12 @@ NEMESES: Final = (
     OriginDeny,
     OriginMalform,
     OriginAlter,
+    OriginError,
+    OriginConflict,
+    OriginErrorIn200,
+    OriginAbortedUpload,
+    OriginShortPage,
+    OriginPartialDelete,
     OriginBandwidth,
     ForeignWriter,
 )

@@ -58,7 +58,9 @@ class World:
 
     def is_hanging(self) -> bool:
         """Is a request of n1 held back, or left without an answer?"""
-        return self.origin.late > 0 or any(client.is_silent for client in self.origin._proxies["n1"]._clients)
+        return self.origin.late > 0 or any(
+            client.is_silent for client in self.origin._proxies["n1"].listener.connections
+        )
 
     async def put_unanswered(self, body: bytes, **given: Any) -> None:
         """A write of n1 that must get no answer. Once it hangs, its connection is reset, in place of a timeout."""
@@ -88,7 +90,7 @@ class World:
             assert self.origin.late == 1
         finally:
             is_due.set()
-        await until(lambda: not proxy._working and not self.origin.late)
+        await until(lambda: not proxy.listener.handlers and not self.origin.late)
 
     def heal(self) -> None:
         for node in ("n1", "n2"):
@@ -242,8 +244,8 @@ def test_a_request_whose_response_is_lost_fails_when_the_fault_ends(
         proxy = world.origin._proxies["n1"]
         ask = proxy._ask
 
-        async def ask_until_healed(request: Any) -> bytes:
-            response = await ask(request)
+        async def ask_until_healed(*request: Any) -> Any:
+            response = await ask(*request)
             way.faults.lose = 0.0
             world.origin.end_hanging_requests("n1")
             return response
@@ -354,8 +356,9 @@ def test_reading_too_much_of_an_endless_response_is_counted(world: World, mebiby
             for _ in range(mebibytes):
                 await reader.readexactly(2**20)
         writer.close()
-        await until(lambda: not proxy._working)
+        await until(lambda: not proxy.listener.handlers)
 
-    with patch("tracegen.backends.origin_proxy.draw_response", return_value=ENDLESS_DOCUMENTS[0]):
+    proxy.way.faults.malform = 1.0
+    with patch("tracegen.backends.origin_proxy.made_up", return_value=ENDLESS_DOCUMENTS[0]):
         world.run(read())
     assert proxy.way.done[OVERREAD] == overreads

@@ -17,10 +17,10 @@ from checker.progress import Notify
 from checker.verdict import Anomaly, Check
 from tracegen.core.calling import together
 from tracegen.core.ddmin import ddmin
+from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.baseline import require_success
 from tracegen.systems.application.checks import LIVENESS, faults_of, operations_of
 from tracegen.systems.application.description import Description
-from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.pool import TrialPool
 from tracegen.systems.application.schedule import CREATION, SET_UP, WRITER, Part, Schedule
 from tracegen.systems.application.trial import RECOVER, Trial

@@ -4,21 +4,20 @@ import asyncio
 import math
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 from typing import Final, Literal, Protocol
 
 from checker.bucket.log import Request
-from tracegen.backends.origin_responses import s3_error
+from tracegen.backends.s3.effects import delete_half, error_of, list_half, page_without_entries, resumed
+from tracegen.backends.s3.messages import reply_of
 from tracegen.core.cluster import Response
 from tracegen.core.history import RunClock
+from tracegen.faults.s3 import FAULTS, BucketFault
 from tracegen.systems.application.description import Declaration
-from tracegen.systems.application.faults import FAULTS, BucketFault
 from tracegen.systems.application.lane import Lane
-from tracegen.systems.application.messages import batch_delete, delete_result, empty_page, reply_of
-from tracegen.systems.application.proxy import Exchange, Proxy
+from tracegen.systems.application.recording import BucketRecorder, Exchange
 from tracegen.systems.application.schedule import RIVAL, Injection, Schedule, Steps
 
 POLL_S: Final = 0.05
@@ -26,8 +25,6 @@ WITHHELD_SHARE: Final = 4 / 3
 """The time for which a response is withheld, as a multiple of `timeout_s`. By default, boto3 waits for `timeout_s`."""
 UNTHROTTLED_REPEATS: Final = 200
 THROTTLE_S: Final = 0.2
-_MESSAGE: Final = "The request has failed."
-_TOKEN: Final = "continuation-token"
 
 
 class ClientControl(Protocol):
@@ -61,7 +58,7 @@ class _Outage:
 
 
 class Injector:
-    """The handler of a schedule's requests, with its proxy. It injects nothing until `begin` is called.
+    """The handler of a schedule's requests, with its log. It injects nothing until `begin` is called.
 
     A lasting fault ends with the client's call, after the description's `fault_attempts`, or after its `timeout_s`,
     whichever comes first.
@@ -74,7 +71,7 @@ class Injector:
     def __init__(
         self, schedule: Schedule, lane: Lane, clock: RunClock, control: ClientControl, declared: Declaration
     ) -> None:
-        self.proxy = Proxy(str(schedule), lane, clock, self._handle)
+        self.recorder = BucketRecorder(str(schedule), lane, clock, self._handle)
         self.fired: set[Injection] = set()
         self.last_failed: dict[str, int] = {}
         self._schedule = schedule
@@ -89,8 +86,6 @@ class Injector:
         self._late: dict[Injection, Exchange] = {}
         self._late_windows: list[Steps] = []
         self._repeats = Counter[tuple[str, Request]]()
-        self._positions: dict[str, Mapping[str, str]] = {}
-        """The query parameters that say where a list continues, by the token of an empty page."""
 
     @property
     def calm_s(self) -> float:
@@ -104,7 +99,7 @@ class Injector:
 
     def begin(self) -> None:
         """Inject the schedule's faults from now on. The names of their requests count from here."""
-        self._injections, self._earlier_requests = self._schedule.injections, len(self.proxy.invokes)
+        self._injections, self._earlier_requests = self._schedule.injections, len(self.recorder.invokes)
 
     async def end_call(self, client: str) -> None:
         """End the client's lasting fault. The late requests of a single writer land now, before the next write."""
@@ -123,9 +118,7 @@ class Injector:
         await self._land_all()
 
     async def _handle(self, exchange: Exchange) -> None:
-        invokes, query = self.proxy.invokes[self._earlier_requests :], dict(exchange.message.query)
-        if (position := self._positions.get(query.pop(_TOKEN, ""))) is not None:
-            exchange.message = exchange.message._replace(query={**query, **position})
+        invokes, exchange.message = self.recorder.invokes[self._earlier_requests :], resumed(exchange.message)
         due = [each for each in self._late if each.lands_after and each.lands_after.is_last_of(invokes)]
         injection = next((each for each in self._injections if each.request.is_last_of(invokes)), None)
         if injection and FAULTS[injection.fault].applies(exchange.request):
@@ -134,14 +127,14 @@ class Injector:
         elif outage := self._outage_at(exchange):
             outage.attempts, exchange.fault, response = outage.attempts + 1, outage.fault.name, None
             with self._disturbing():
-                await self._fail(outage.fault, exchange)
+                self._fail(outage.fault, exchange)
         else:
             await self._throttle(exchange)
-            response = await self.proxy.execute(exchange)
+            response = await self.recorder.execute(exchange)
         for each in filter(self._late.__contains__, due):
             await self._land(each, is_as_planned=True)
         if response:
-            await exchange.respond(response)
+            exchange.respond(response)
 
     @contextmanager
     def _disturbing(self) -> Iterator[None]:
@@ -165,13 +158,13 @@ class Injector:
         if self._repeats[exchange.client, exchange.request] > UNTHROTTLED_REPEATS:
             await asyncio.sleep(THROTTLE_S)
 
-    async def _fail(self, fault: BucketFault, exchange: Exchange) -> None:
+    def _fail(self, fault: BucketFault, exchange: Exchange) -> None:
         if fault.lasts_for:
             self.last_failed[exchange.client] = exchange.call
         if fault.effect == "reset":
             exchange.disconnect("reset")
         else:
-            await exchange.respond(s3_error(fault.error.status, fault.error.code, _MESSAGE), is_error=True)
+            exchange.respond(error_of(fault), is_error=True)
 
     async def _land_all(self) -> None:
         while injection := next(iter(self._late), None):
@@ -180,7 +173,7 @@ class Injector:
     async def _land(self, injection: Injection, *, is_as_planned: bool) -> None:
         exchange = self._late.pop(injection)
         exchange.fault = injection.fault
-        await self.proxy.execute(exchange)
+        await self.recorder.execute(exchange)
         if not is_as_planned:
             self.fired.discard(injection)
 
@@ -188,8 +181,8 @@ class Injector:
         """Disturb a request, and return the response that is still to be sent, if any."""
         fault, control, response = FAULTS[injection.fault], self._control, None
         if fault.is_applied or fault.effect in ("short", "partial"):
-            send = {"short": _list_half, "partial": _delete_half}.get(fault.effect)
-            response = await self.proxy.execute(exchange, partial(send, exchange) if send else None)
+            alter = {"short": list_half, "partial": delete_half}.get(fault.effect)
+            response = await self.recorder.execute(exchange, alter)
             if not _is_alterable(injection, exchange, response):
                 return response
         self.fired.add(injection)
@@ -224,32 +217,30 @@ class Injector:
                 if fault.lasts_for:
                     until_s = time.monotonic() + self._declared.timeout_s
                     self._outages[exchange.client] = _Outage(fault, exchange.request, until_s)
-                await self._fail(fault, exchange)
+                self._fail(fault, exchange)
             case "timeout":
                 if await self._outwait(exchange):
                     return response
                 self.fired.discard(injection)
                 exchange.disconnect("reset")
             case "abort":
-                if not await self.proxy.abort_upload(exchange.request, exchange.take_fault()):
+                if not await self.recorder.abort_upload(exchange.request, exchange.take_fault()):
                     self.fired.discard(injection)
-                return await self.proxy.execute(exchange)
+                return await self.recorder.execute(exchange)
             case "truncate":
                 assert response is not None
-                await exchange.truncate(response)
+                exchange.truncate(response)
             case "empty":
-                token, query = f"after-empty-page-{exchange.call}", exchange.message.query
-                self._positions[token] = {name: query[name] for name in (_TOKEN, "start-after") if name in query}
-                return empty_page(exchange.request, token)
+                return page_without_entries(exchange.message, exchange.call)
             case "conflict":
-                since = self.proxy.invokes[exchange.call :]
+                since = self.recorder.invokes[exchange.call :]
                 if any(each.client == RIVAL and exchange.request.key in each.request.written_keys for each in since):
-                    return s3_error(409, "ConditionalRequestConflict", "A conflicting operation occurred.")
+                    return error_of(fault)
                 self.fired.discard(injection)
                 exchange.fault = "hold"
-                return await self.proxy.execute(exchange)
+                return await self.recorder.execute(exchange)
             case _:
-                return response or await self.proxy.execute(exchange)
+                return response or await self.recorder.execute(exchange)
         return None
 
     async def _outwait(self, exchange: Exchange) -> bool:
@@ -275,27 +266,3 @@ def _is_alterable(injection: Injection, exchange: Exchange, response: Response) 
         case "partial":
             return bool(reply.failed)
     return True
-
-
-async def _list_half(exchange: Exchange, lane: Lane) -> Response:
-    message, request = exchange.message, exchange.request
-    whole = await lane.execute(message)
-    reply = reply_of(request, whole)
-    if not (half := (len(reply.entries) + len(reply.prefixes)) // 2):
-        return whole
-    page = await lane.execute(message._replace(query={**message.query, "max-keys": str(half)}))
-    return Response(
-        page.status, page.headers, page.body.replace(b"<MaxKeys>%d<" % half, b"<MaxKeys>%d<" % request.limit)
-    )
-
-
-async def _delete_half(exchange: Exchange, lane: Lane) -> Response:
-    keys = tuple(dict.fromkeys(exchange.request.keys))
-    failed = keys[: (len(keys) + 1) // 2]
-    markers: dict[str, str] = {}
-    if others := keys[len(failed) :]:
-        response = await lane.execute(batch_delete((key, "") for key in others))
-        if not (reply := reply_of(exchange.request, response)).is_ok:
-            return response
-        failed, markers = failed + reply.failed, dict(reply.versions)
-    return delete_result(keys, failed, markers)

@@ -9,9 +9,7 @@ from urllib.parse import quote, urlencode
 from checker.bucket.wire import parse_request
 from checker.history.s3 import calls
 from tracegen.backends.origin_responses import s3_error
-from tracegen.core.cluster import Response
-from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.systems.application.messages import (
+from tracegen.backends.s3.messages import (
     BUCKET,
     Message,
     batch_delete,
@@ -19,6 +17,8 @@ from tracegen.systems.application.messages import (
     listed_versions,
     reply_of,
 )
+from tracegen.core.cluster import Response
+from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.systems.s3 import wire
 from tracegen.systems.s3.session import S3Target, connection_to
 

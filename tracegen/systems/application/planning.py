@@ -18,8 +18,8 @@ from random import Random
 from typing import Final, NamedTuple
 
 from checker.bucket.log import Reply, Request
+from tracegen.faults.s3 import FAULTS, BucketFault
 from tracegen.systems.application.description import Description
-from tracegen.systems.application.faults import FAULTS, BucketFault
 from tracegen.systems.application.naming import KeyPatterns, RequestKind, RequestName, Sent, kind_of, name_requests
 from tracegen.systems.application.schedule import READ, RIVAL, Injection, Schedule, Stage, Steps
 from tracegen.systems.application.stages import OWN_WRITE, USUAL_WRITE, windows_of

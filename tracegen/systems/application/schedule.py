@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from checker.scope import counted
 from tracegen.core.errors import HarnessError
-from tracegen.systems.application.faults import FAULTS
+from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.naming import RequestName
 
 WRITE: Final = "write"

@@ -20,8 +20,8 @@ from checker.scope import counted
 from checker.terminal import echo
 from tracegen.core.errors import HarnessError
 from tracegen.core.workload import LoadPhase, Workload
+from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.baseline import record_baseline, require_success
-from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.findings import ATTEMPTS, Confirmer, Findings
 from tracegen.systems.application.planning import Plan, Selection
 from tracegen.systems.application.pool import TrialPool, TrialResults

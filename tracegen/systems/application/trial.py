@@ -20,12 +20,12 @@ from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from checker.bucket.log import LIFECYCLE, BucketLog, Execute, Invoke, Signal
 from checker.bucket.log import Reply as StoreReply
+from tracegen.backends.s3.messages import BUCKET
 from tracegen.core.certificates import authority, signed
 from tracegen.core.history import RunClock
 from tracegen.systems.application.clients import LOG_FILE, Application, Bucket, Client, shared_directory
 from tracegen.systems.application.injection import POLL_S, Injector
 from tracegen.systems.application.lane import Lane
-from tracegen.systems.application.messages import BUCKET
 from tracegen.systems.application.models import ApplicationModel, Call, Reply
 from tracegen.systems.application.naming import Sent
 from tracegen.systems.application.schedule import (
@@ -184,7 +184,7 @@ class TrialRunner:
             await execution.end_clients()
             execution.collect_files()
         trial = execution.trial
-        trial.total_us, trial.store_us = self.clock.now_us() - start_us, execution.proxy.store_us
+        trial.total_us, trial.store_us = self.clock.now_us() - start_us, execution.bucket_recorder.store_us
         trial.application_us = max(0, _busy_us(trial.calls) - trial.store_us)
         if not schedule.injections:
             self.usual_repeats = max(self.usual_repeats, *(each.repeats for each in trial.calls))
@@ -206,8 +206,8 @@ class _Execution:
         self._model = self._description.model
         self._stage = schedule.stage
         self._injector = Injector(schedule, lane, runner.clock, self, self._declared)
-        self.proxy = self._injector.proxy
-        self.trial = Trial(number, schedule, self.proxy.log)
+        self.bucket_recorder = self._injector.recorder
+        self.trial = Trial(number, schedule, self.bucket_recorder.log)
         self._directory = runner.directory / str(number)
         self._is_isolated = is_isolated
         self._values = itertools.count(1)
@@ -300,10 +300,10 @@ class _Execution:
             task.cancel()
         for client in self._clients.values():
             client.kill()
-        await self.proxy.drain()
+        await self.bucket_recorder.drain()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        if self.proxy.failure:
-            raise self.proxy.failure
+        if self.bucket_recorder.failure:
+            raise self.bucket_recorder.failure
 
     async def run_window(self, steps: Steps, *, waits_for_expiry: bool = False) -> None:
         if not (steps and self._has_faults):
@@ -331,7 +331,7 @@ class _Execution:
         process = self._clients[client]
         if process.is_alive:
             {"killed": process.kill, "paused": process.pause, "resumed": process.resume}[effect]()
-            self.proxy.record(Signal(client, effect, fault=fault))
+            self.bucket_recorder.record(Signal(client, effect, fault=fault))
             self._has_dead_client |= effect == "killed"
 
     def _start(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
@@ -468,11 +468,11 @@ class _Execution:
     async def _call(self, name: str, call: Call) -> CallRecord:
         runner = self._runner
         if name not in self._clients:
-            bucket = Bucket(await self.proxy.listen(name, runner.tls), BUCKET, runner.ca_file)
+            bucket = Bucket(await self.bucket_recorder.listen(name, runner.tls), BUCKET, runner.ca_file)
             self._clients[name] = await runner.application.client(
                 name, bucket, self._directory / name, self._set_up_files, is_isolated=self._is_isolated
             )
-        self._running[name] = _RunningCall(len(self.proxy.invokes), time.monotonic())
+        self._running[name] = _RunningCall(len(self.bucket_recorder.invokes), time.monotonic())
         invoke_us, limit_s = runner.clock.now_us(), MARGIN * (self._declared.timeout_s + self._declared.lease_s)
         reply, is_stuck = Reply("unknown", error="the client was killed"), False
         try:
@@ -510,7 +510,7 @@ class _Execution:
         if client not in self._running:
             return 0
         start = max(self._running[client].earlier_requests, self._injector.last_failed.get(client, 0))
-        requests = (each.request for each in self.proxy.invokes[start:] if each.client == client)
+        requests = (each.request for each in self.bucket_recorder.invokes[start:] if each.client == client)
         return max(Counter((r.operation, r.key, r.range, r.token, r.part) for r in requests).values(), default=0)
 
     def _is_polling(self, client: str) -> bool:

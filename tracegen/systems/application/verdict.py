@@ -12,9 +12,9 @@ from checker.schedule_coverage import CoverageRow, ScheduleCoverage, Tally
 from checker.scope import Detail, counted
 from checker.verdict import Anomaly, Check, KnownAnomalies, Verdict, run_check
 from tracegen.core.errors import redacted
+from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.checks import operations_of
 from tracegen.systems.application.description import Description
-from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.findings import ATTEMPTS, Finding
 from tracegen.systems.application.naming import RequestKind
 from tracegen.systems.application.planning import Plan, Shard

@@ -33,13 +33,12 @@ from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import ExistingObject, OriginChange, OriginEntry, OriginRoute, Outage, ProbeResult
+from tracegen.faults.s3 import ALL_FAULTS, FASTEST_LATE, OF_CONNECTIONS
 
 LATENCY_S: Final = (0.005, 0.05)
 BYTES_PER_S: Final = 20e6
 
 WRITES: Final = ("put_object", "delete_object", "complete_upload")
-FASTEST_LATE: Final = 0.3
-"""The shortest delay of a late request, as a fraction of its route's `late_s`."""
 FOR_EVER_S: Final = float("inf")
 
 
@@ -320,18 +319,16 @@ class SimBucket:
         if not (faults.throttle or faults.lose or faults.cut or late):
             return None
         rng, is_half = self._draw.random(), self._draw.random() < 0.5
-        broke = BucketFailure()
         late_s = self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s
-        shares: Sequence[tuple[float, str, _Fate]] = (
-            (faults.throttle, "throttle", _Fate(False, BucketFailure(503, "SlowDown"))),
-            (faults.cut, "cut", _Fate(is_half, broke)),
-            (faults.lose, "lose", _Fate(True, broke, is_silent=is_half)),
-            (late, "late", _Fate(True, broke, is_silent=is_half, late_s=late_s)),
-        )
-        for share, name, fate in shares:
+        for setting, names in OF_CONNECTIONS.items():
+            share = late if setting == "late" else getattr(faults, setting)
             if rng < share:
-                way.done[name] += 1
-                return fate
+                way.done[setting] += 1
+                fault = ALL_FAULTS[names[1] if is_half and names[1:] else names[0]]  # The transport truncates bodies.
+                if fault.effect == "late":
+                    return _Fate(True, BucketFailure(), is_silent=is_half, late_s=late_s)
+                is_error, error = fault.effect == "error", BucketFailure(fault.error.status, fault.error.code)
+                return _Fate(fault.is_applied, error if is_error else BucketFailure(), fault.effect == "timeout")
             rng -= share
         return None
 

@@ -34,9 +34,12 @@ from tracegen.amberio.cluster.sim.environment import SimRandom
 from tracegen.amberio.cluster.sim.fake_bucket import BucketFailure, FakeBucket
 from tracegen.amberio.cluster.sim.origin import BYTES_PER_S, LATENCY_S, BucketRequest, SimBucket
 from tracegen.backends.origin_flaws import FLAWS, ListStyle, StoreRequest
-from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding
+from tracegen.backends.origin_responses import EndlessResponse, padding
+from tracegen.backends.s3.effects import EMPTY_PAGE_TOKEN, draw_fault, made_up, response_under
+from tracegen.backends.s3.messages import in_place_of, message_of
 from tracegen.core.bandwidth import PIECE_BYTES, Channel
 from tracegen.core.cluster import OriginRoute, Response
+from tracegen.faults.s3 import OF_RESPONSES
 
 _ON_OBJECTS: Final = {
     "GET": "get_object",
@@ -84,18 +87,32 @@ class SimTransport:
             raise TransportError("the connection is refused", was_sent=False)
 
         def arrive() -> object:
-            is_put = request.method == "PUT" and "?" not in request.url and "x-amz-copy-source" not in request.headers
-            drawn = draw_response(route, self._rng, request.method, key, request.headers, body if is_put else None)
-            if drawn is not None:
-                return drawn
+            received = StoreRequest(request.method, request.url, request.headers, body)
+            message = message_of(received)._replace(key=key)
+            fault = draw_fault(route, self._rng, message, OF_RESPONSES)
+            if fault and (response := made_up(fault, self._rng, message)):
+                return response
             if action := request.headers.get("x-amz-target"):
                 queue = self._bucket.queues[json.loads(body)["QueueUrl"]]
                 return contextvars.Context().run(asyncio.ensure_future, queue.respond(action, body))
+            if fault or EMPTY_PAGE_TOKEN in request.url:
+                altering = response_under(fault, message, lambda each: execute(in_place_of(received, each)))
+                return contextvars.Context().run(asyncio.ensure_future, altering)
             if self.serve is None:
                 response = respond(self._bucket.fake_bucket, request, body, route.flaw)
                 self._bucket.responses.record(self._node, key, request.headers, response)
                 return response
-            return contextvars.Context().run(asyncio.ensure_future, self.serve(request, body))
+            return contextvars.Context().run(asyncio.ensure_future, execute(received))
+
+        async def execute(each: StoreRequest) -> Response:
+            sent = HttpRequest(each.method, each.target, each.headers, each.body)
+            if self.serve is None:
+                response = respond(self._bucket.fake_bucket, sent, each.body, route.flaw)
+                self._bucket.on_change()
+            else:
+                response = await self.serve(sent, each.body)
+            self._bucket.responses.record(self._node, key, each.headers, response)
+            return response
 
         try:
             body = await _upload(request, route)
@@ -115,7 +132,6 @@ class SimTransport:
             raise TransportError("the connection broke", was_sent=True)
         if isinstance(reply, asyncio.Future):
             reply = cast(Response, await asyncio.shield(reply))
-            self._bucket.responses.record(self._node, key, request.headers, reply)
         whole = _refusal(reply) if isinstance(reply, BucketFailure) else cast(Response, reply)
         content = b"" if request.method == "HEAD" else whole.body
         if content and isinstance(whole, EndlessResponse):

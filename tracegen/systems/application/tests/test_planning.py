@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from checker.bucket.log import Invoke, Reply, Request
 from tracegen.core.errors import HarnessError
+from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.description import Description, parse_description
-from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.naming import KeyPatterns, Sent, kind_of, learn_patterns, name_requests
 from tracegen.systems.application.planning import Baseline, Plan, Selection, Shard
 from tracegen.systems.application.schedule import CREATION, Injection, Schedule, Stage, parse_schedule

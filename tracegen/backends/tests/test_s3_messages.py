@@ -2,8 +2,8 @@
 
 import pytest
 
+from tracegen.backends.s3.messages import Message, decode
 from tracegen.clients.signatures import CHUNKED, AccessKey, chunks, sign_request
-from tracegen.systems.application.messages import Message, decode
 
 
 @pytest.mark.parametrize("payload", CHUNKED.values())

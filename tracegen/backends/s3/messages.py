@@ -7,13 +7,14 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import parse_qsl, quote, unquote, urlencode
 from xml.sax.saxutils import escape
 
 from defusedxml.ElementTree import fromstring
 
 from checker.bucket.log import Reply, Request
 from checker.bucket.wire import parse_reply
+from tracegen.backends.origin_flaws import StoreRequest
 from tracegen.core.cluster import Response
 
 BUCKET: Final = "bucket"
@@ -34,7 +35,7 @@ _DELETED: Final = re.compile(rb"<Deleted>.*?</Deleted>", re.DOTALL)
 
 
 class Message(NamedTuple):
-    """An S3 request without its bucket, signature and encodings. The names of headers are in lower case."""
+    """An S3 request without its bucket. The names of headers are in lower case."""
 
     method: str
     key: str = ""
@@ -45,6 +46,8 @@ class Message(NamedTuple):
 
 def decode(method: str, target: str, headers: Mapping[str, str], body: bytes) -> Message | None:
     """Return the message of a path-style HTTP request, or None if the request could reach beyond `BUCKET`.
+
+    The message has no signature and no encodings, so that it can be signed again for another bucket.
 
     Raises:
         ValueError: The body claims to be aws-chunked, but is not.
@@ -67,6 +70,22 @@ def decode(method: str, target: str, headers: Mapping[str, str], body: bytes) ->
         {name: value for name, value in fields.items() if name.startswith(_FORWARDED) and name not in _OF_TRANSFER},
         body,
     )
+
+
+def message_of(request: StoreRequest) -> Message:
+    """Return the message of a path-style request to any bucket, with its headers and its body as they were sent."""
+    path, _, query = request.target.partition("?")
+    key = unquote(path.lstrip("/").partition("/")[2])
+    return Message(request.method, key, dict(parse_qsl(query, keep_blank_values=True)), request.headers, request.body)
+
+
+def in_place_of(request: StoreRequest, message: Message) -> StoreRequest:
+    """Return the request that sends a message for the same key as `request`. An altered one has no valid signature."""
+    if message._replace(key="") == message_of(request)._replace(key=""):
+        return request
+    target = f"{request.target.partition('?')[0]}?{urlencode(message.query, quote_via=quote)}"
+    identity = {name: value for name, value in request.headers.items() if name in ("host", "authorization")}
+    return StoreRequest(message.method, target, {**identity, **message.headers}, message.body)
 
 
 def headers_of(response: Response) -> dict[str, str]:
