@@ -195,6 +195,8 @@ class Bandwidth(_LinkFault[Cluster]):
             wire.delay(link.round_trip_s / 2, 0.0, self.seed)
 
     async def hold(self) -> Effect:
+        # On a full link, a probe may time out. What counts is that bytes have crossed the link.
+        await self.probe(self.links, PROBE_TIMEOUT_S + self._link.round_trip_s)
         await self.wait_out()
         return Effect(self._link.up.sent_bytes + self._link.down.sent_bytes > 0, str(self._link))
 

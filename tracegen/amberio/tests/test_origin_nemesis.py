@@ -20,6 +20,7 @@ from tracegen.amberio.cluster.origin.s3 import BUCKET, ProxiedOrigin
 from tracegen.amberio.cluster.sim.environment import SimClock
 from tracegen.amberio.cluster.sim.origin import SimBucket
 from tracegen.amberio.cluster.sim.transport import open_bucket
+from tracegen.amberio.scenarios.generator.extensions import OF_S3
 from tracegen.amberio.scenarios.scenario import OriginShape
 from tracegen.amberio.tests.stub import stub_cluster
 from tracegen.backends.process import ProcessCluster
@@ -67,7 +68,10 @@ async def injected(cluster: Any, nemesis: PlannedFault, root: Path, put: Put | N
     return injection
 
 
-FAULTS = [planned(nemesis) for nemesis in ORIGIN_NEMESES] + [planned("origin_down", how="stall")]
+OF_OTHER_REQUESTS = set(OF_S3) - {"origin_error"}
+"""The faults that cannot hit a plain write or read. sim/test_origin_routes.py sends the requests that they need."""
+FAULTS = [planned(nemesis) for nemesis in ORIGIN_NEMESES if nemesis not in (*OF_OTHER_REQUESTS, "origin_bandwidth")]
+FAULTS += [planned("origin_bandwidth", round_trip_ms=10.0), planned("origin_down", how="stall")]
 BY_COUNT = [fault for fault in FAULTS if fault.spec.nemesis not in ("origin_down", "origin_slow")]
 
 

@@ -18,6 +18,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from impl.tests.waiting import until
 from tracegen.amberio.cluster.origin.s3 import BUCKET, ProxiedOrigin, process_server
 from tracegen.backends.origin_responses import ENDLESS_DOCUMENTS, OVERREAD
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import OriginEntry, RouteFaults
 from tracegen.core.errors import HarnessError
 
@@ -280,6 +281,51 @@ def test_a_read_that_is_cut_never_passes_for_a_whole_one(world: World) -> None:
         for _ in range(4):
             with pytest.raises(BotoCoreError):
                 await world.body("n1")
+
+    world.run(main())
+
+
+def test_bodies_cross_a_limited_link_whole_and_no_faster_than_its_rate(world: World) -> None:
+    async def main() -> None:
+        clock, body = asyncio.get_running_loop().time, bytes(range(256)) * 1000
+        link = world.origin.route("n1").faults.link = SharedLink(2e6, 1e6)
+        start_s = clock()
+        await world.put("n1", body)
+        assert await world.body("n1") == body
+        assert min(link.up.sent_bytes, link.down.sent_bytes) > len(body)
+        assert link.up.sent_bytes / 2e6 + link.down.sent_bytes / 1e6 <= clock() - start_s
+
+    world.run(main())
+
+
+def test_an_upload_that_got_a_conflict_can_never_be_completed(world: World) -> None:
+    async def main() -> None:
+        upload = {"Key": KEY, "UploadId": (await world.ask("n1", "create_multipart_upload", Key=KEY))["UploadId"]}
+        part = await world.ask("n1", "upload_part", PartNumber=1, Body=b"part", **upload)
+        parts = {"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}
+        for share in (1.0, 0.0):
+            world.origin.route("n1").faults.conflict = share
+            with pytest.raises(ClientError, match="ConditionalRequestConflict"):
+                await world.ask("n1", "complete_multipart_upload", MultipartUpload=parts, IfNoneMatch="*", **upload)
+        assert await world.body() is None
+
+    world.run(main())
+
+
+def test_a_list_with_short_and_empty_pages_still_has_every_key_once(world: World) -> None:
+    async def main() -> None:
+        keys, sizes = [f"listed/{number}" for number in range(8)], []
+        for key in keys:
+            await world.ask("n2", "put_object", Key=key, Body=b"")
+        world.origin.route("n1").faults.short_page = 1.0
+        listed: list[str] = []
+        position: dict[str, str] | None = {}
+        while position is not None:
+            page = await world.ask("n1", "list_objects_v2", Prefix="listed/", **position)
+            listed += [entry["Key"] for entry in page.get("Contents", ())]
+            sizes.append(page["KeyCount"])
+            position = {"ContinuationToken": page["NextContinuationToken"]} if page["IsTruncated"] else None
+        assert listed == keys and {0, 4} <= set(sizes)
 
     world.run(main())
 

@@ -9,6 +9,7 @@ import pytest
 
 from impl.tests.waiting import run_in_idle_time
 from tracegen.backends.proxy import HELD_BYTES_MAX, LoopbackWire, Proxy
+from tracegen.core.bandwidth import PIECE_BYTES, Channel
 
 SOON_S = 0.05
 
@@ -187,6 +188,26 @@ def test_a_delay_lasts_at_least_its_duration_and_keeps_the_order() -> None:
             assert await reader.readexactly(4) == b"fast"
             assert clock() - start_s < 0.08
             writer.close()
+
+    run_in_idle_time(main())
+
+
+def test_connections_share_a_limited_wire_and_lose_nothing_when_its_limit_ends() -> None:
+    async def main() -> None:
+        async with echo() as node:
+            node.there.limit(channel := Channel(200_000))
+            clock, content = asyncio.get_running_loop().time, bytes(range(256)) * 2000
+            start_s, streams = clock(), [await node.dial(), await node.dial()]
+            for _, writer in streams:
+                writer.write(content)
+                writer.write_eof()
+            for reader, _ in streams:
+                assert await reader.readexactly(PIECE_BYTES) == content[:PIECE_BYTES]
+            assert len(node.arrived) <= channel.sent_bytes <= 200_000 * (clock() - start_s) + 1
+            node.there.limit(None)
+            for reader, writer in streams:
+                assert await reader.read() == content[PIECE_BYTES:]
+                writer.close()
 
     run_in_idle_time(main())
 
