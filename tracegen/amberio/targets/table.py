@@ -84,6 +84,7 @@ PROFILES: Final[Mapping[str, SimTarget]] = {
     "disks": SimTarget("faults of one node that has an erasure code over its disks", generator=extensions.coded_disks),
     "lookups": SimTarget("faults, while registers are evicted and looked up again", generator=extensions.lookups),
     "uplink": SimTarget("faults, and a backlog to ship over a slow, shared link", generator=extensions.slow_link),
+    "s3-errors": SimTarget("faults, and an origin's 409, 500 or error in a 200", generator=extensions.s3_errors),
     "cache": SimTarget("two shared buckets and a foreign writer, under faults", generator=extensions.shared_buckets),
 }
 """The profiles of the target `cluster`. They differ only in how a seed draws the scenario."""

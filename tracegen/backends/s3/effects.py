@@ -5,6 +5,7 @@ The functions reach the store only through the `Execute` that they are given.
 
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import Final
 from urllib.parse import parse_qsl, urlencode
 
@@ -90,16 +91,14 @@ def draw_fault(
     if lasting := route.lasting.get((request.operation, request.key)):
         name = lasting.pop()
         if any(name in ON_ROUTES[setting] for setting in active):
-            return ALL_FAULTS[name]
+            return replace(ALL_FAULTS[name], is_applied=False)
     for setting in active:
         possible = [ALL_FAULTS[name] for name in ON_ROUTES[setting] if _may_hit(ALL_FAULTS[name], request, message)]
         if possible and rng.random() < getattr(route.faults, setting):
             route.done[setting] += 1
             fault = rng.choice(possible) if possible[1:] else possible[0]
             if fault.lasts_for:
-                route.lasting[request.operation, request.key] = [
-                    "lasting-" + str(fault.error.status)
-                ] * LASTING_ATTEMPTS
+                route.lasting[request.operation, request.key] = [fault.name] * LASTING_ATTEMPTS
             if fault.effect == "conflict" and request.upload:
                 route.conflicted_uploads.add(request.upload)
             return fault

@@ -201,7 +201,7 @@ class _Arriving:
         route: OriginRoute,
     ) -> None:
         self._request, self._route = request, route
-        self._rest = memoryview(b"")
+        self._rest: bytes | memoryview = b""
         self.status = whole.status
         self.headers = {name.decode(): value.decode("latin-1") for name, value in whole.headers.items()}
         self._pieces = iter(pieces)
@@ -209,7 +209,8 @@ class _Arriving:
         open_responses.add(self)
 
     async def read(self) -> bytes:
-        if (piece := self._rest or next(self._pieces, b"")) is None:
+        piece = self._rest if self._rest else next(self._pieces, b"")
+        if piece is None:
             raise TransportError("the connection broke", was_sent=True)
         size_bytes = len(piece)
         if (link := self._route.faults.link) and piece:

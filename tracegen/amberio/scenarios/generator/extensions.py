@@ -388,7 +388,8 @@ def slow_link(seed: int) -> AmberioScenario:
     return replace(
         scenario,
         # Frequent passes over parts and tombstones would take most of the CPU time of a run that lasts for minutes.
-        cluster=replace(scenario.cluster, slots=2, parts_grace_s=0.0, tombstone_grace_s=0.0),
+        # Small limits are meant for small bodies, and would make a single read outlast the clients' timeout.
+        cluster=replace(scenario.cluster, slots=2, limits="usual", parts_grace_s=0.0, tombstone_grace_s=0.0),
         workload=load,
         origin=replace(scenario.origin, request_lifetime_s=REQUEST_LIFETIME_S_MAX),
         faults=(link, *(fault for fault in scenario.faults if fault.nemesis != "origin_late")),
@@ -476,6 +477,32 @@ def _overtaking(rng: random.Random, duration_s: float, target: str, most_ms: flo
 def _instead(faults: Sequence[FaultSpec], fault: FaultSpec) -> list[FaultSpec]:
     """Return the faults with `fault` added, and all others of its kind removed."""
     return [fault, *(each for each in faults if each.nemesis != fault.nemesis)]
+
+
+# -- the errors of S3 itself
+
+OF_S3: Final = (
+    *("origin_error", "origin_conflict", "origin_error_in_200"),
+    *("origin_aborted_upload", "origin_short_page", "origin_partial_delete"),
+)
+
+
+def s3_errors(seed: int) -> AmberioScenario:
+    """Return a random scenario whose origin, exclusive or shared, also has the faults that applications are tried with.
+
+    Several of these hit only uploads or lists, which are rare. So they last for the whole load.
+    """
+    rng = random.Random(f"{seed}/swarm/s3 errors")
+    if extend := rng.choice((None, None, lookups, shared_buckets)):
+        scenario = extend(seed)
+    else:
+        scenario = _draw_until(seed, lambda each: each.origin.is_there and each.cluster.nodes <= 3)
+        scenario = replace(scenario, workload=replace(scenario.workload, sizes=SIZES))
+    added = (
+        FaultSpec(kind, 0.0, scenario.duration_s, target="all", share=rng.choice((0.1, 0.5)))
+        for kind in rng.sample(OF_S3, rng.randint(2, 4))
+    )
+    return replace(scenario, faults=(*added, *scenario.faults))
 
 
 # -- written scenarios, for which the seed decides only limits, timing and what clients do

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.generator import base
 from tracegen.amberio.scenarios.generator.base import OF_LINKS, OF_NODES, QUIET_S, are_independent, draw
+from tracegen.amberio.scenarios.generator.extensions import OF_S3
 from tracegen.amberio.scenarios.operations import KINDS
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import FOR_PLUGINS, NEMESES, OF_RELEASES, ORIGIN_NEMESES
@@ -104,6 +105,7 @@ def test_a_thousand_seeds_cover_the_faults_operations_and_cluster_shapes() -> No
         "packet_loss",
         "bandwidth",
         "origin_bandwidth",
+        *OF_S3,
         "glitches",
         "rivals",
         "foreign_writer",
