@@ -69,7 +69,7 @@ async def injected(cluster: Any, nemesis: PlannedFault, root: Path, put: Put | N
 
 
 OF_OTHER_REQUESTS = set(OF_S3) - {"origin_error"}
-"""The faults that cannot hit a plain write or read. sim/test_origin_routes.py sends the requests that they need."""
+"""The faults that cannot hit a plain write or read. test_origin_routes.py sends the requests that they need."""
 FAULTS = [planned(nemesis) for nemesis in ORIGIN_NEMESES if nemesis not in (*OF_OTHER_REQUESTS, "origin_bandwidth")]
 FAULTS += [planned("origin_bandwidth", round_trip_ms=10.0), planned("origin_down", how="stall")]
 BY_COUNT = [fault for fault in FAULTS if fault.spec.nemesis not in ("origin_down", "origin_slow")]

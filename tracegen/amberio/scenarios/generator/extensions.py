@@ -363,6 +363,12 @@ LINK_KEYS: Final = (4, 40)
 LINK_OPERATIONS: Final = 60
 
 
+def _small_with_origin(seed: int) -> AmberioScenario:
+    scenario = _draw_until(seed, lambda each: each.origin.is_there and each.cluster.nodes <= 3)
+    rules = tuple(replace(rule, prefix=scenario.keys[0]) for rule in scenario.origin.rules)  # It has another name now.
+    return replace(scenario, origin=replace(scenario.origin, rules=rules))
+
+
 def slow_link(seed: int) -> AmberioScenario:
     """Return a random scenario whose nodes share a slow link to their origin, until they have shipped everything.
 
@@ -370,7 +376,7 @@ def slow_link(seed: int) -> AmberioScenario:
     repaired only after a quarter of an hour, so none is drawn.
     """
     rng = random.Random(f"{seed}/swarm/link")
-    scenario = _draw_until(seed, lambda each: each.origin.is_there and each.cluster.nodes <= 3)
+    scenario = _small_with_origin(seed)
     up, down, round_trip_ms = rng.choice(MBIT_PER_S), rng.choice(MBIT_PER_S), rng.choice(ROUND_TRIPS_MS)
     link = FaultSpec("origin_bandwidth", 0.0, scenario.duration_s, target="all", until="shipped")
     link = replace(link, up_mbit_per_s=up, down_mbit_per_s=down, round_trip_ms=round_trip_ms)
@@ -496,7 +502,7 @@ def s3_errors(seed: int) -> AmberioScenario:
     if extend := rng.choice((None, None, lookups, shared_buckets)):
         scenario = extend(seed)
     else:
-        scenario = _draw_until(seed, lambda each: each.origin.is_there and each.cluster.nodes <= 3)
+        scenario = _small_with_origin(seed)
         scenario = replace(scenario, workload=replace(scenario.workload, sizes=SIZES))
     added = (
         FaultSpec(kind, 0.0, scenario.duration_s, target="all", share=rng.choice((0.1, 0.5)))
