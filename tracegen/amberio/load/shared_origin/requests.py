@@ -277,6 +277,10 @@ class Requests:
             return "ok", ""
         if status in (404, 412) and "expected" in request.argument:
             return "failed", ""
+        if status == 409 and "expected" in request.argument and "origin_conflict" in self.nemeses:
+            return "failed", str(status)
+        if status == 404 and "uploadId=" in request.query and "origin_aborted_upload" in self.nemeses:
+            return "failed", str(status)
         is_usual = status == 503 or (status, request.function) in ((404, "copy"), (416, "read"))
         if not is_usual and self.nemeses.isdisjoint(_EXPLAINED_BY.get(status, ())):
             self.problems.append(
