@@ -71,8 +71,8 @@ class TransferLimit:
     """The queue of a node's transfers to an origin, or from it, and the adaptive limit on how many of them run.
 
     Clients' transfers go first, and never wait for those in the background. They wait for each other only if
-    `has_deadlines` is true. A background transfer starts only if the window has room for it beside the transfers of
-    both kinds, or if no other runs in the background, so that it cannot starve.
+    `has_deadlines` is true, or if LIMIT_MAX of them run. A background transfer starts only if the window has room for
+    it beside the transfers of both kinds, or if no other runs in the background, so that it cannot starve.
 
     Only bulk transfers need to ask for admission, but every transfer should report its time to `measured`.
     """
@@ -183,7 +183,9 @@ class TransferLimit:
 
     def _admits_client(self, transfer: Transfer) -> bool:
         others = [each for each in self._running if not each.is_background]
-        return not self._has_deadlines or len(others) <= CLIENTS_EXTRA or self._fits(transfer, others[CLIENTS_EXTRA:])
+        if not self._has_deadlines:
+            return len(others) < LIMIT_MAX  # Each holds its bytes in memory.
+        return len(others) <= CLIENTS_EXTRA or self._fits(transfer, others[CLIENTS_EXTRA:])
 
     def _admits_background(self, transfer: Transfer) -> bool:
         return not any(each.is_background for each in self._running) or self._fits(transfer, self._running)
