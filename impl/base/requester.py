@@ -5,7 +5,8 @@ inherit both. The node's own background work has neither.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
@@ -79,6 +80,18 @@ class Arrival(msgspec.Struct):
 
 
 ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)
+IN_BACKGROUND: Final[ContextVar[bool]] = ContextVar("in_background", default=False)
+"""Whether the current work only fills the cache. `is_for_client` cannot tell, because a body follows its response."""
+
+
+@contextmanager
+def in_background() -> Iterator[None]:
+    """Make the downloads from origins that the block causes yield to those of clients."""
+    token = IN_BACKGROUND.set(True)
+    try:
+        yield
+    finally:
+        IN_BACKGROUND.reset(token)
 
 
 def is_for_client() -> bool:

@@ -14,9 +14,10 @@ from impl.base.errors import ConfigError, NewerFormat
 from impl.base.formats import require_known
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
+from impl.origin.client.admission import TransferLimit
 from impl.origin.client.link import Traffic
 from impl.origin.connections import Origins
-from impl.origin.definition import Origin
+from impl.origin.definition import ALL_BUCKETS, Origin
 from impl.origin.disk.file import FORMAT as CACHE_FORMAT
 from impl.origin.disk.file import format_of as cache_format_of
 from impl.origin.disk.store import SHRINK_BYTES, CacheStore
@@ -60,11 +61,12 @@ class Cache(Job):
         self.pages = Pages(context, self._calls, read_budget)
         self._provisional = ProvisionalItems(self.pages, store)
         self.written = WrittenPages(self._provisional, origins, context.random)
-        self.blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced, context.tracer)
+        advanced = context.settings.advanced
+        self.blocks = blocks = Blocks(store, self._calls, self._fetch, self._downloads, advanced, context.tracer)
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
         self.trace = trace = IndexTrace(events, context.random)
         self.index = Index(Terms(context, registers), self._calls, trace, context.random)
-        self.replica = IndexReplica(store, trace, context.clock, context.random, context.settings.advanced)
+        self.replica = IndexReplica(store, trace, context.clock, context.random, advanced)
         misses = Misses(context.topology.node_id, blocks, self.pages)
         self._lookups = Lookups(self.index, self._calls, origins, misses, context.clock)
 
@@ -97,6 +99,9 @@ class Cache(Job):
     def _fetch(self, body: calls.Body, start: int, stop: int) -> Pieces:
         return self._fetch_exclusive(body, start, stop) if body.path else fetch_range(self.origins, body, start, stop)
 
+    def _downloads(self, body: calls.Body) -> TransferLimit:
+        return self.origins.link(body.bucket or ALL_BUCKETS).downloads
+
     async def respond(self, call: CacheCall) -> object:
         """Execute a cache call from this or another node, and return its response. Raises AmberioError."""
         match call:
@@ -120,6 +125,8 @@ class Cache(Job):
                 return await self.blocks.read(call)
             case calls.PeekPages():
                 return await self.blocks.peek(call)
+            case calls.DropPages():
+                await self.blocks.drop(call)
             case calls.PutPages():
                 await self.blocks.put(call)
             case _:

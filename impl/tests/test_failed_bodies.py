@@ -18,6 +18,7 @@ from impl.config.limits import ADVANCED_DEFAULTS
 from impl.node.parts.splitter import PartSplitter
 from impl.node.parts.uploads import LentPart
 from impl.origin.bucket.retries import OriginLimits, RetriedRequests
+from impl.origin.client.admission import TransferLimit
 from impl.origin.client.link import OriginLink
 from impl.origin.exclusive.staging.records import StagedUpload, equal_parts
 from impl.origin.exclusive.staging.stager import Stager
@@ -94,7 +95,14 @@ def test_a_fetch_that_breaks_off_frees_its_pages() -> None:
         raise ReplacedMeanwhile("it has changed")
 
     store = Mock(read=AsyncMock(return_value={}), put=lambda _: asyncio.sleep(0), is_pinned=lambda *_: False)
-    blocks = Blocks(store, Mock(spawn=asyncio.create_task), fetch, ADVANCED_DEFAULTS, NoTrace())
+    blocks = Blocks(
+        store,
+        Mock(spawn=asyncio.create_task),
+        fetch,
+        lambda _: TransferLimit(RealClock()),
+        ADVANCED_DEFAULTS,
+        NoTrace(),
+    )
 
     async def read() -> None:
         with suppress(ReplacedMeanwhile):

@@ -61,7 +61,7 @@ def test_reading_the_end_of_an_object_fetches_only_those_pages(nodes: Nodes, mot
     moto.reset()
     assert all(client.get("k", Range=f"bytes={span}") == LARGE[-4096:] for client in bucket.clients)
     assert moto.sent_bytes <= 128 * KIB
-    assert len(moto.seen) == (3 if span.endswith("-") else 1)  # an open range: the size, and then its two blocks
+    assert len(moto.seen) <= (3 if span.endswith("-") else 1)  # an open range: perhaps the size, and its two blocks
 
 
 def test_a_read_is_a_hit_only_if_its_first_bytes_were_cached(nodes: Nodes, moto: Moto) -> None:

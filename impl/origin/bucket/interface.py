@@ -149,16 +149,17 @@ class OriginObject(msgspec.Struct, frozen=True):
 class Fetched:
     """The result of `OriginBucket.get`: an object's properties, and its bytes from `start` to `stop` (exclusive).
 
-    `chunks` can be iterated once, and holds no connection between chunks. Iterating raises the errors of
-    `OriginBucket.get`, and OriginChanged if the object has been replaced or deleted. If a whole body does not match its
-    digest, OriginCorrupted is raised in place of the last chunk. The bytes are therefore verified only once the
-    iteration has ended.
+    `chunks` can be iterated once. It holds a connection between chunks only if the read is streamed, and `close` then
+    releases the connection. Iterating raises the errors of `OriginBucket.get`, and OriginChanged if the object has been
+    replaced or deleted. If a whole body does not match its digest, OriginCorrupted is raised in place of the last
+    chunk. The bytes are therefore verified only once the iteration has ended.
     """
 
     about: OriginObject
     start: int
     stop: int
     chunks: AsyncIterator[bytes]
+    close: Callable[[], None] = lambda: None
 
     async def read(self, bytes_max: int) -> bytes:
         """Read all chunks and return them joined. Raises OriginCorrupted if they would exceed `bytes_max`."""
@@ -272,12 +273,20 @@ class OriginBucket(Protocol):
         ...
 
     async def get(
-        self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None, version: str = ""
+        self,
+        key: str,
+        start: int = 0,
+        stop: int | None = None,
+        *,
+        if_match: str | None = None,
+        version: str = "",
+        is_streamed: bool = False,
     ) -> Fetched:
         """Begin to read an object, or its bytes from `start` to `stop` (exclusive).
 
         `stop` may be beyond the end. `version` is an id in the origin's own versioning, or "" for the current version.
         A whole body is checked against its SHA-256 if the origin has one, and a range only against its length.
+        If `is_streamed` is true, chunks come as they arrive. The caller must read them promptly, and close the result.
 
         Raises:
             NotAtOrigin: There is no such object.
@@ -510,8 +519,10 @@ class BucketBackend(Protocol):
 
 @runtime_checkable
 class VersionedBucket(NativeRequests, Protocol):
-    """The additional requests of a `BucketBackend` for S3, which concern the store's own versions and locks."""
+    """The additional requests of a `BucketBackend` for S3: streamed reads, and the store's own versions and locks."""
 
-    async def get_version(self, key: str, start: int, stop: int, version: str) -> tuple[OriginObject, bytes]: ...
+    async def open_object(self, key: str, start: int, stop: int, if_match: str | None, version: str) -> Fetched:
+        """Begin to read what `get_object` returns, of a version or else the current one. The caller must close it."""
+        ...
 
     async def head_version(self, key: str, version: str) -> OriginObject: ...

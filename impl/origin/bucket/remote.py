@@ -9,7 +9,7 @@ import copy
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import ExitStack, aclosing, asynccontextmanager, suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -63,6 +63,8 @@ PARTS_MAX: Final = 10_000
 """The maximum number of parts that S3 accepts for one object."""
 INLINE_HASH_BYTES_MAX: Final = 64 * 1024
 """The largest size that is hashed on the event loop, because handing it to a thread would take longer."""
+CHUNK_BYTES_MIN: Final = 64 * 1024
+"""The least size of a streamed chunk. A response that breaks off before its first chunk is a failed attempt."""
 
 log = structlog.get_logger(__name__)
 
@@ -70,7 +72,7 @@ log = structlog.get_logger(__name__)
 class RemoteBucket:
     """The implementation of `OriginBucket`, which adds retries, splitting and digest checks to a backend.
 
-    Each chunk of a body is read by one request of at most `OriginLimits.part_bytes`.
+    A body is read by requests of at most `OriginLimits.part_bytes`. A streamed read continues a broken response.
     """
 
     def __init__(
@@ -152,16 +154,24 @@ class RemoteBucket:
         await self._requests.ask("put_tags", partial(self._bucket.put_tags, key, tags, version))
 
     async def get(
-        self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None, version: str = ""
+        self,
+        key: str,
+        start: int = 0,
+        stop: int | None = None,
+        *,
+        if_match: str | None = None,
+        version: str = "",
+        is_streamed: bool = False,
     ) -> Fetched:
         check_key(key)
         check_range(start, stop)
         first_stop = start + self._limits.part_bytes
         first_stop = first_stop if stop is None else min(stop, first_stop)
-        about, piece = await self._get_object(key, start, first_stop, if_match, version)
+        response = _OpenResponse(CHUNK_BYTES_MIN if is_streamed else self._limits.part_bytes)
+        about, piece = await self._get_object(response, key, start, first_stop, if_match, version)
         about = _with_digest(about)
         end = about.size_bytes if stop is None else min(stop, about.size_bytes)
-        return Fetched(about, start, end, self._pieces(about, start, end, piece, version))
+        return Fetched(about, start, end, self._pieces(response, about, start, end, piece, version), response.close)
 
     async def head(self, key: str, version: str = "") -> OriginObject:
         check_key(key)
@@ -291,28 +301,39 @@ class RemoteBucket:
         return self._versioned
 
     async def _get_object(
-        self, key: str, start: int, stop: int, if_match: str | None, version: str
+        self, response: "_OpenResponse", key: str, start: int, stop: int, if_match: str | None, version: str
     ) -> tuple[OriginObject, bytes]:
-        get = partial(self._bucket.get_object, key, start, stop, if_match)
-        if version:
-            get = partial(self._with_versions().get_version, key, start, stop, version)
-        return await self._requests.ask("get_object", get)
+        """Request a range, and return the object's properties with the first chunk. `response` has any further ones."""
+
+        async def attempt() -> tuple[OriginObject, bytes]:
+            if self._versioned is None and not version:
+                return await self._bucket.get_object(key, start, stop, if_match)
+            fetched = await self._with_versions().open_object(key, start, stop, None if version else if_match, version)
+            return fetched.about, await response.begin(fetched)
+
+        return await self._requests.ask("get_object", attempt)
 
     async def _pieces(
-        self, about: OriginObject, start: int, stop: int, piece: bytes, version: str
+        self, response: "_OpenResponse", about: OriginObject, start: int, stop: int, piece: bytes, version: str
     ) -> AsyncIterator[bytes]:
         is_whole = start == 0 and stop == about.size_bytes
         reading = _Reading(about.key, about.sha256 if is_whole else None, stop - start)
         at = start
         while True:
             at += len(piece)
-            await self._digest(reading, piece)
+            if is_whole:
+                await self._digest(reading, piece)
+            else:
+                reading.size_bytes += len(piece)
             if at >= stop:
                 break
             yield piece
+            with suppress(OriginUnavailable):
+                if piece := await response.chunk():
+                    continue
             try:
                 _, piece = await self._get_object(
-                    about.key, at, min(stop, at + self._limits.part_bytes), about.etag, version
+                    response, about.key, at, min(stop, at + self._limits.part_bytes), about.etag, version
                 )
             except NotAtOrigin:
                 raise OriginChanged(f"{about.key} was deleted while it was read") from None
@@ -367,6 +388,38 @@ class _Native:
 
     async def put_hold(self, key: str, version: str, is_on: bool) -> None:
         await self._ask("put_lock", partial(self._bucket.put_hold, key, version, is_on))
+
+
+class _OpenResponse:
+    """The response that a read is receiving, if any, in chunks of at least `chunk_bytes`."""
+
+    def __init__(self, chunk_bytes: int) -> None:
+        self._chunk_bytes = chunk_bytes
+        self._fetched: Fetched | None = None
+        self._left_bytes = 0
+
+    async def begin(self, fetched: Fetched) -> bytes:
+        """Go on with a new response, and return its first chunk."""
+        self._fetched, self._left_bytes = fetched, fetched.stop - fetched.start
+        return await self.chunk()
+
+    async def chunk(self) -> bytes:
+        """Return the next chunk, or b"" if there is none. The response is closed when it ends or fails."""
+        pieces, size_bytes = list[bytes](), 0
+        with ExitStack() as at_end:
+            at_end.callback(self.close)
+            while self._fetched and (piece := await anext(self._fetched.chunks, b"")):
+                pieces.append(piece)
+                size_bytes, self._left_bytes = size_bytes + len(piece), self._left_bytes - len(piece)
+                if size_bytes >= self._chunk_bytes and self._left_bytes:
+                    at_end.pop_all()
+                    break
+        return b"".join(pieces)
+
+    def close(self) -> None:
+        if self._fetched is not None:
+            self._fetched.close()
+        self._fetched = None
 
 
 class _Reading:

@@ -8,8 +8,8 @@ import asyncio
 import base64
 import dataclasses
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import ExitStack, aclosing, closing, suppress
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import cache, partial
@@ -49,6 +49,7 @@ from impl.origin.bucket.interface import (
     MD5_CHARS,
     MD5_NAME,
     PUTS_MAX,
+    Fetched,
     ListOptions,
     ObjectLabel,
     OriginCondition,
@@ -140,15 +141,19 @@ class S3Bucket:
         )
 
     async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
+        with closing(await self.open_object(key, start, stop, if_match, "")) as fetched:
+            return fetched.about, await fetched.read(stop - start)
+
+    async def open_object(self, key: str, start: int, stop: int, if_match: str | None, version: str) -> Fetched:
         try:
-            return await self._read(key, start, stop, if_match)
+            return await self._open(key, start, stop, if_match, version)
         except RangeNotSatisfiable:
-            if start:
+            if start or version:
                 raise
             about = await self.head_object(key)
             if about.size_bytes:
                 raise OriginUnavailable(f"get_object {key}: it changes; try again") from None
-            return about, b""
+            return Fetched(about, 0, 0, _only(b""))
 
     async def head_object(self, key: str) -> OriginObject:
         try:
@@ -244,9 +249,6 @@ class S3Bucket:
         with suppress(NotAtOrigin):
             await self._call("abort_multipart_upload", {"Key": key, "UploadId": upload})
 
-    async def get_version(self, key: str, start: int, stop: int, version: str) -> tuple[OriginObject, bytes]:
-        return await self._read(key, start, stop, None, version)
-
     async def head_version(self, key: str, version: str) -> OriginObject:
         return _object_in(key, await self._call("head_object", {"Key": key, "VersionId": version}))
 
@@ -320,19 +322,25 @@ class S3Bucket:
                 log.warning("refused with tags; trying without", reason=str(error))
         return await self._call(operation, given, missing=OriginChanged)
 
-    async def _read(
-        self, key: str, start: int, stop: int, if_match: str | None, version: str = ""
-    ) -> tuple[OriginObject, bytes]:
+    async def _open(self, key: str, start: int, stop: int, if_match: str | None, version: str) -> Fetched:
         given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(OriginCondition(if_match))}
         try:
-            response = await self._call("get_object", given | _version_field(version), body_bytes_max=stop - start)
+            response = await self._call("get_object", given | _version_field(version), is_streamed=True)
         except ObjectRefused as error:
             raise NotAtOrigin(f"the origin can have no object with this key: {error}") from error
-        about, body = _unless_directory(_object_in(key, response)), response["Body"]
-        if len(body) != min(stop, about.size_bytes) - start:
-            raise OriginUnavailable(f"get_object {key}: {len(body)} bytes received out of {given['Range']}")
-        self._learn_etags(about.etag, body)
-        return about, body
+        body: OriginResponse = response["Body"]
+        with ExitStack() as unless_streamed:
+            unless_streamed.callback(body.close)
+            about = _unless_directory(_object_in(key, response))
+            span = range(start, min(stop, about.size_bytes))
+            if (sent := body.extent()[0]) != span:
+                raise OriginUnavailable(f"get_object {key}: {len(sent)} bytes at {sent.start} for {given['Range']}")
+            if len(span) > INLINE_HASH_BYTES_MAX:
+                unless_streamed.pop_all()
+                return Fetched(about, span.start, span.stop, _exactly(key, body, len(span)), body.close)
+            content = b"".join([piece async for piece in _exactly(key, body, len(span))])
+        self._learn_etags(about.etag, content)
+        return Fetched(about, span.start, span.stop, _only(content))
 
     async def _read_back(self, key: str, etag: str, body: bytes) -> None:
         """Check a write whose ETag is not the MD5 of `body`. Either the origin's ETags are opaque, or the bytes differ.
@@ -360,7 +368,8 @@ class S3Bucket:
         operation: str,
         given: Mapping[str, Any],
         missing: type[OriginError] = NotAtOrigin,
-        body_bytes_max: int = 0,
+        *,
+        is_streamed: bool = False,
     ) -> Response:
         """Send a request with boto3's name and arguments, and return what boto3 would. A 404 raises `missing`."""
         model = service_model().operation_model(operation.title().replace("_", ""))
@@ -369,17 +378,17 @@ class S3Bucket:
         kept = {field: value for field, value in given.items() if field not in left_out}
         request = _encode(model, {"Bucket": self._location.bucket, **kept})
         try:
-            response = await self._send(request, is_streamed=body_bytes_max > 0)
+            response = await self._send(request, is_streamed=is_streamed)
         except NotAtOrigin as error:
             raise missing(str(error), error.reply) from error
-        body = await response.read_all(body_bytes_max) if body_bytes_max else b""
         try:
             decoded = await parsed(response.document.strip(), partial(_decode, model, response.headers))
         except Overloaded as error:  # A write has taken effect, so it must not look refused.
             raise failure_of(request, str(error)) from error
         except (OriginUnavailable, *_UNDECODABLE) as error:
+            response.close()
             raise not_from_s3(request) from error
-        return _Fields(request, {**decoded, "Body": body})
+        return _Fields(request, {**decoded, "Body": response})
 
     async def _client(self) -> OriginClient:
         try:
@@ -423,6 +432,26 @@ def service_model() -> Any:
     """Return botocore's description of S3. The first call blocks while it reads megabytes of JSON."""
     # A botocore session would read the user's profile, and fail if that does not exist.
     return ServiceModel(Loader().load_service_model("s3", "service-2"), "s3")
+
+
+async def _only(content: bytes) -> AsyncIterator[bytes]:
+    yield content
+
+
+async def _exactly(key: str, response: OriginResponse, size_bytes: int) -> AsyncIterator[bytes]:
+    """Yield the body of a response. Raises OriginUnavailable in place of the last piece if it has another size."""
+    left_bytes, last = size_bytes, b""
+    async with aclosing(response.pieces()) as pieces:
+        async for piece in pieces:
+            if (left_bytes := left_bytes - len(piece)) < 0:
+                break
+            if left_bytes:
+                yield piece
+            else:
+                last += piece
+    if left_bytes:
+        raise OriginUnavailable(f"get_object {key}: {size_bytes - left_bytes} bytes received out of {size_bytes}")
+    yield last
 
 
 def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:

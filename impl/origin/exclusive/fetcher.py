@@ -6,7 +6,7 @@ These are whole parts, which their replicas store again. Clients read evicted bo
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from copy import copy
 from functools import partial
 from typing import Any, ParamSpec
@@ -84,11 +84,14 @@ class Fetcher(Collector):
         if (tier := next((each for each in tiers if each.id == body.origin_id), None)) is None:
             raise copy(replaced)
         try:
-            fetched = await _open(tier, body, start, stop)
-            self._parts += 1
-            async for chunk in fetched.chunks:
-                self._size_bytes += len(chunk)
-                yield chunk
+            began_s = asyncio.get_running_loop().time()
+            with closing(await _open(tier, body, start, stop)) as fetched:
+                self._parts += 1
+                async for chunk in fetched.chunks:
+                    self._size_bytes += len(chunk)
+                    yield chunk
+            if tier.is_directory:  # It has no client that would report the time.
+                tier.monitor.link.downloads.measured(stop - start, asyncio.get_running_loop().time() - began_s)
         except (OriginChanged, NotAtOrigin, RangeNotSatisfiable):
             raise copy(replaced) from None
         except (OriginUnavailable, OriginRefused) as error:
@@ -209,10 +212,11 @@ def body_of(tier: OriginTier, path: str, head: Head) -> Body:
 
 async def _open(tier: OriginTier, body: Body, start: int, stop: int) -> Fetched:
     if is_version(body.path):
-        return await tier.get_body(body.path, body.etag, body.size_bytes, range(start, stop))
+        return await tier.get_body(body.path, body.etag, body.size_bytes, range(start, stop), is_streamed=True)
     if_match = None if body.is_labelled else body.etag
-    fetched = await tier.origin_bucket.get(tier.key_of(body.path), start, stop, if_match=if_match)
+    fetched = await tier.origin_bucket.get(tier.key_of(body.path), start, stop, is_streamed=True, if_match=if_match)
     if not (labels.has_body(fetched.about, body.etag) if body.is_labelled else body.etag == fetched.about.etag):
+        fetched.close()
         raise OriginChanged(f"{body.path!r} was replaced")
     return fetched
 

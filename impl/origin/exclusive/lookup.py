@@ -13,7 +13,7 @@ import asyncio
 import math
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -38,7 +38,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels
-from impl.origin.bucket.interface import OriginObject
+from impl.origin.bucket.interface import Fetched, OriginObject
 from impl.origin.client.exchange import in_exchange
 from impl.origin.exclusive.fetcher import body_at
 from impl.origin.exclusive.importer import Importer, checked, described
@@ -59,6 +59,8 @@ FORWARD_S: Final = 10.0
 """The maximum time for which a request waits for another node's lookup, before it fetches the same bytes itself."""
 FIRST_BYTES: Final = 1024 * 1024
 """The number of bytes that are fetched together with the lookup of an object that a client reads whole."""
+FIRST_BYTES_S: Final = 1.0
+"""The time after which a lookup leaves the rest of FIRST_BYTES to the page cache, which streams them to the client."""
 
 
 def decides(route: Route, head: Head | None) -> bool:
@@ -429,6 +431,16 @@ def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> W
     )
 
 
+async def _first_bytes(fetched: Fetched) -> bytes:
+    """Return the chunks that arrive within FIRST_BYTES_S. A body that is stored inline is returned whole."""
+    chunks = [await anext(fetched.chunks, b"")]  # The first chunk has come with the headers.
+    with suppress(TimeoutError):
+        async with asyncio.timeout(FIRST_BYTES_S if fetched.about.size_bytes > INLINE_BODY_BYTES_MAX else None):
+            while chunk := await anext(fetched.chunks, b""):
+                chunks.append(chunk)
+    return b"".join(chunks)
+
+
 async def _ask(
     tier: OriginTier, path: str, body_bytes: int, timeout_s: float | None = None
 ) -> tuple[OriginObject, bytes | None] | None:
@@ -440,8 +452,8 @@ async def _ask(
         async with asyncio.timeout(timeout_s):
             if not body_bytes:
                 return await tier.origin_bucket.head(tier.key_of(path)), None
-            fetched = await tier.origin_bucket.get(tier.key_of(path), 0, body_bytes)
-            return fetched.about, await fetched.read(body_bytes)
+            with closing(await tier.origin_bucket.get(tier.key_of(path), 0, body_bytes, is_streamed=True)) as fetched:
+                return fetched.about, await _first_bytes(fetched)
     except NotAtOrigin:
         return None
     except (OriginUnavailable, TimeoutError) as error:

@@ -4,9 +4,11 @@ Each fetch checks that the origin's object is still the head's, so versions neve
 checked against its digest. A smaller range cannot be, or it would cost the whole part.
 """
 
+import asyncio
 import hashlib
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -21,7 +23,9 @@ from impl.origin.pages.pages import Pages
 from impl.protocol.versions import has_history
 
 HELD_BYTES: Final = 1024 * 1024
-"""The number of bytes at a part's end that wait for its digest, so that no client gets a corrupt part whole."""
+"""The number of bytes at a part's end that wait for its digest, so that a small corrupt body gets an error."""
+HELD_S: Final = 1.0
+"""The time after which held bytes are sent, so that a slow link causes no silence. A part's last piece always waits."""
 
 Pieces = AsyncGenerator[bytes | memoryview, None]
 
@@ -84,8 +88,10 @@ class PagedBodies:
     async def _from_pages(self, path: str, head: Head, start: int, end: int) -> Pieces:
         if (tier := await self._resolver.find(path, head)) is None:
             raise ReplacedMeanwhile(f"the origin of {path!r} was detached while it was read; try again")
-        async with aclosing(self._pages.read(body_of(tier, path, head), start, end)) as pieces:
-            async for piece in _verified(path, pieces, start, _whole_parts(head, start, end)):
+        body = body_of(tier, path, head)
+        async with aclosing(self._pages.read(body, start, end)) as pieces:
+            parts = _whole_parts(head, start, end)
+            async for piece in _verified(path, pieces, start, parts, partial(self._pages.drop, body)):
                 yield piece
 
 
@@ -105,14 +111,20 @@ def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
 
 
 async def _verified(
-    path: str, pieces: AsyncGenerator[bytes, None], at: int, parts: Sequence[tuple[range, str]]
+    path: str,
+    pieces: AsyncGenerator[bytes, None],
+    at: int,
+    parts: Sequence[tuple[range, str]],
+    drop: Callable[[int, int], Awaitable[None]],
 ) -> Pieces:
     """Yield the pieces of a body, which begin at the offset `at`, and check the digest of each of `parts`.
 
-    Raises OriginCorrupted in place of the end of a corrupt part.
+    Raises OriginCorrupted in place of the end of a corrupt part, after it has passed the part's bounds to `drop`.
     """
     index, digest = 0, hashlib.sha256()
     held: list[bytes] = []
+    now_s = asyncio.get_running_loop().time
+    sent_s = now_s()
     async for piece in pieces:
         first, at = at, at + len(piece)
         while index < len(parts) and parts[index][0].start < at:
@@ -121,10 +133,14 @@ async def _verified(
             if span.stop > at:
                 break
             if digest.hexdigest() != wanted:
+                await drop(span.start, span.stop)
                 raise OriginCorrupted(f"the origin's copy of {path!r} is corrupt between {span.start} and {span.stop}")
             index, digest = index + 1, hashlib.sha256()
             while held:
                 yield held.pop(0)
         held.append(piece)
-        while held and (index == len(parts) or at <= max(parts[index][0].start, parts[index][0].stop - HELD_BYTES)):
-            yield held.pop(0)
+        is_near_end = index < len(parts) and at > max(parts[index][0].start, parts[index][0].stop - HELD_BYTES)
+        if not is_near_end or now_s() - sent_s > HELD_S:
+            while held:
+                yield held.pop(0)
+            sent_s = now_s()

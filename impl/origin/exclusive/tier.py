@@ -272,7 +272,9 @@ class OriginTier:
             return None
         return OriginEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms, link or "")
 
-    async def get_body(self, path: str, name: str, stored_bytes: int, span: range) -> Fetched:
+    async def get_body(
+        self, path: str, name: str, stored_bytes: int, span: range, *, is_streamed: bool = False
+    ) -> Fetched:
         """Begin to read a range of a version's body from its record, its separate object or its linked version.
 
         `path` is the version's register. `name` (`records.name_of`) and `stored_bytes` identify the body. Raises
@@ -283,12 +285,13 @@ class OriginTier:
         for is_linked in (is_likely_linked, not is_likely_linked):
             with suppress(NotAtOrigin):
                 if not is_linked:
-                    fetched = await self.origin_bucket.get(key, span.start, span.stop)
+                    fetched = await self.origin_bucket.get(key, span.start, span.stop, is_streamed=is_streamed)
                     if fetched.about.metadata.get(labels.VERSION) == name:
                         return fetched
+                    fetched.close()
                 elif link := await self.link_of(path, name):
                     return await self.origin_bucket.get(
-                        self.key_of(object_of(path)), span.start, span.stop, version=link
+                        self.key_of(object_of(path)), span.start, span.stop, version=link, is_streamed=is_streamed
                     )
         raise NotAtOrigin(f"the origin does not have the body {name} of {object_of(path)!r}")
 

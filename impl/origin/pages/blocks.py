@@ -3,8 +3,11 @@
 Pages are named by the ETag and size of their object, and fetched under that ETag. So they never need invalidating, and
 a response that is made of them never mixes two versions. The readers' side is `pages.py`.
 
-A fetch that nobody waits for any more is dropped from its origin's queue. Readers may be on other nodes, so they show
-that they still wait by repeating their calls. A fetch that has begun runs to its end, and its pages are cached.
+Readers may be on other nodes, so they show that they still wait by repeating their calls. A fetch that nobody waits for
+any more leaves the link's queue, or stops if it is running. The pages that it has received are cached in any case.
+
+A client gets its pages as they arrive. If its next page waits in the queue, or far behind other pages, the client gets
+a small fetch of its own, which needs no admission. So every client makes progress, however many share the link.
 """
 
 import asyncio
@@ -12,12 +15,14 @@ import math
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from copy import copy
-from itertools import groupby
+from dataclasses import dataclass, field
+from itertools import groupby, takewhile
 from typing import Final
 
 from impl.base.errors import (
     AmberioError,
     NegativeResponse,
+    OriginCorrupted,
     OriginError,
     OriginUnavailable,
     Overloaded,
@@ -25,28 +30,27 @@ from impl.base.errors import (
 )
 from impl.base.shares import Holder, Shares
 from impl.config.limits import AdvancedSettings
+from impl.origin.client.admission import SMALL_BYTES, Transfer, TransferLimit
 from impl.origin.client.exchange import EXCHANGE, in_exchange
 from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
 from impl.origin.disk.file import Name
 from impl.origin.disk.store import CacheStore
-from impl.origin.pages.calls import Body, CacheCalls, HoldBlock, PagesRead, PeekPages, PutPages, ReadPages
+from impl.origin.pages.calls import Body, CacheCalls, DropPages, HoldBlock, PagesRead, PeekPages, PutPages, ReadPages
 from impl.origin.pages.trace import PageTrace
 from impl.protocol.cache import partition_of
 from impl.tracing.tracer import Tracer
 
-FETCHES_MAX: Final = 32
-"""The maximum number of concurrent fetches from one origin.
-
-Each fetch holds up to a block in memory, and a copy of the block while that is stored.
-"""
 PENDING_PAGES_MAX: Final = 65_536
 """The maximum number of pages in all queued and running fetches. Each origin gets a fair share of it."""
 REPEAT_S: Final = 1.0
-"""The time for which a call waits for a queued fetch, before its reader has to repeat the call."""
-WANTED_S: Final = 2 * REPEAT_S
-"""The time after a reader's last call for which its queued fetch is kept."""
+"""The time for which a call waits for its pages, before its reader has to repeat the call."""
+WANTED_S: Final = 3 * REPEAT_S
+"""The time after a reader's last call for which its fetch is kept."""
 PROMPT_S: Final = 0.1
+"""The time for which a call collects pages, before it returns only some of them."""
+GUESS_S: Final = 1.0
+"""The time of a block's transfer beyond which the link is too slow for bytes that no reader has asked for."""
 
 Pieces = AsyncGenerator[bytes, None]
 FetchRange = Callable[[Body, int, int], Pieces]
@@ -57,6 +61,29 @@ It raises ReplacedMeanwhile if the origin now has another object under the key, 
 _Page = bytes | memoryview
 _Pending = asyncio.Future[_Page | AmberioError | None]
 """The future of a page that is being fetched. Its result is the page, an error, or None if the fetch was dropped."""
+
+
+@dataclass(eq=False)
+class _Fetch:
+    """A queued or running fetch of consecutive pages of one block.
+
+    It holds up to a block in memory, and a copy of the block while that is stored.
+
+    Attributes:
+        lacking: The pages that have not arrived yet, in order.
+        wanted_until_s: The time, by the event loop's clock, at which the fetch ends unless a reader calls again.
+    """
+
+    body: Body
+    transfer: Transfer
+    pages: dict[Name, _Pending]
+    lacking: list[Name]
+    wanted_until_s: float
+    task: asyncio.Task[None] = field(init=False)
+
+    @property
+    def is_wanted(self) -> bool:
+        return asyncio.get_running_loop().time() <= self.wanted_until_s
 
 
 async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pieces:
@@ -88,12 +115,19 @@ def stored_version(body: Body, page_bytes: int) -> str:
 class Blocks:
     """The serving side of the page cache: it stores this node's pages, and fetches missing ones from origins.
 
-    Concurrent readers of a page share one fetch.
+    Concurrent readers of a page share one fetch. `downloads_of` returns the queue of the link to a body's origin.
     """
 
     def __init__(
-        self, store: CacheStore, calls: CacheCalls, fetch: FetchRange, advanced: AdvancedSettings, tracer: Tracer
+        self,
+        store: CacheStore,
+        calls: CacheCalls,
+        fetch: FetchRange,
+        downloads_of: Callable[[Body], TransferLimit],
+        advanced: AdvancedSettings,
+        tracer: Tracer,
     ) -> None:
+        self._downloads_of = downloads_of
         self._new_id = tracer.new_id
         self._trace = PageTrace(tracer, calls.node_id, advanced.cache_page_bytes)
         self._store = store
@@ -101,51 +135,46 @@ class Blocks:
         self._fetch = fetch
         self._page_bytes = advanced.cache_page_bytes
         self._block_bytes = advanced.cache_page_bytes * advanced.cache_block_pages
-        self._pending: dict[Name, _Pending] = {}
-        """The pages of all fetches, until the store has them."""
+        self._small_pages = SMALL_BYTES // advanced.cache_page_bytes
+        self._fetches: dict[Name, _Fetch] = {}
+        """The fetch of each page, until the store has the page."""
         self._shares = Shares()
-        self._wanted_until_s: dict[Name, float] = {}
-        """The pages whose fetches are queued, and until when a reader waits for each, by the event loop's clock."""
-        self._fetches: dict[str, asyncio.Semaphore] = {}
 
     async def read(self, call: ReadPages) -> PagesRead:
         """Return a range of one block from this node's cache, fetching any missing pages from the origin.
 
-        The call returns as soon as its own pages have arrived, even if their fetch goes on. `ReadPages` says when the
-        result has no content. Raises Overloaded if too many pages wait for the origin, and the errors of `FetchRange`.
+        `ReadPages` says when the result has only the first bytes, or none. Raises Overloaded if too many pages wait for
+        the origin, and the errors of `FetchRange`.
         """
+        if call.urgency == "guess" and self._downloads_of(call.body).expected_s(self._block_bytes) > GUESS_S:
+            return PagesRead(b"", is_hit=False)
         names = self._names(call.body, call.start, call.stop)
         first, stop = names[0], self._end(call.body, names[-1])
-        pending = {name: self._pending[name] for name in names if name in self._pending}
-        cached = {} if len(pending) == len(names) else await self._store.read(first, stop, is_hit=not call.is_prefetch)
+        earlier = {name: self._fetches[name].pages[name] for name in names if name in self._fetches}
+        is_use = not (call.is_prefetch or call.is_continued)
+        cached = {} if len(earlier) == len(names) else await self._store.read(first, stop, is_hit=is_use)
         if len(whole := cached.get(first, b"")) == stop - first.start:
             return PagesRead(self._send(call, first.start, [whole]), is_hit=True)
         pages = dict(self._pages_in(cached))
+        pending = {name: page for name, page in earlier.items() if name not in pages}
         missing = [name for name in names if name not in pages and name not in pending]
-        for run in self._consecutive([name for name in missing if name not in self._pending]):
-            if not self._shares.may_take(Holder(origin=call.body.origin_id), PENDING_PAGES_MAX):
-                raise Overloaded("too many reads wait for this bucket's origin; slow down")
-            self._wanted_until_s |= dict.fromkeys(run, -math.inf)
-            with in_exchange(self._new_id()):
-                self._begin(call.body, run, None)
-        pending |= {name: self._pending[name] for name in missing}
+        for run in self._consecutive([name for name in missing if name not in self._fetches]):
+            self._enqueue(call, run)
+        pending |= {name: self._fetches[name].pages[name] for name in missing}
         is_hit = all(page.done() for page in pending.values())
-        queued = [name for name in pending if name in self._wanted_until_s]
-        until_s = asyncio.get_running_loop().time() + WANTED_S if call.is_repeated else math.inf
-        self._wanted_until_s |= {name: max(self._wanted_until_s[name], until_s) for name in queued}
-        if call.is_prompt and pending and (await asyncio.wait(pending.values(), timeout=PROMPT_S))[1]:
-            return PagesRead(b"", is_hit=False)
-        if call.is_repeated and queued and not call.is_prompt:
-            await asyncio.wait(pending.values(), timeout=REPEAT_S)
-            if any(name in self._wanted_until_s for name in queued):
-                return PagesRead(b"", is_hit=False, is_queued=True)
-        for name, page in reversed(pending.items()):  # the last one first, to wake up only once
-            if isinstance(result := await asyncio.shield(page), AmberioError):
+        if not is_hit:
+            await self._wait(call, first, pending)
+        for name, page in pending.items():
+            if isinstance(result := page.result() if page.done() else None, AmberioError):
                 raise copy(result)  # The original would form a cycle with this frame, which holds pages.
-            if result is None:
-                return await self.read(call)
-            pages[name] = result
-        return PagesRead(self._send(call, first.start, [pages[name] for name in names]), is_hit)
+            if result is not None:
+                pages[name] = result
+        arrived = [pages[name] for name in takewhile(pages.__contains__, names)]
+        if len(arrived) == len(names) or (arrived and call.urgency == "client"):
+            return PagesRead(self._send(call, first.start, arrived), is_hit)
+        if call.urgency == "client" and not call.is_prompt and not pending[first].done():
+            self._expedite(call, names, pending[first])
+        return PagesRead(b"", is_hit=False, is_pending=True)
 
     async def small_body(self, body: Body) -> bytes | None:
         """Return a whole body if it fits into one page that this node has cached, and otherwise None."""
@@ -174,18 +203,30 @@ class Blocks:
             self._trace.fetched(call.body, start, pages)
             await self._store.put_behind({self._name(call.body, start): pages})
 
+    async def drop(self, call: DropPages) -> None:
+        """Discard the call's pages, once those that have just arrived are in the store."""
+        names = self._names(call.body, call.start, call.stop)
+        fetches = [self._fetches[name] for name in names if name in self._fetches]
+        if storing := {fetch.task for fetch in fetches if not fetch.lacking}:
+            await asyncio.wait(storing)
+        for name in self._names(call.body, call.start - call.start % self._block_bytes, call.stop):
+            await self._store.take(name, self._end(call.body, name))  # An extent may begin at any page of the block.
+
     async def hold(self, call: HoldBlock) -> str:
         """Store a block durably for its pin. Return the reason why that is impossible, or "" on success."""
         self._trace.fetched(call.body, call.start, call.content)
         return await self._store.hold(self._name(call.body, call.start), call.content)
 
-    def adopt(self, body: Body, span: range, pieces: Pieces) -> asyncio.Task[None]:
+    def adopt(self, body: Body, span: range, pieces: Pieces, transfer: Transfer) -> asyncio.Task[None]:
         """Cache the body of an origin's open response in the background, and return the task that does so.
 
         `pieces` must yield the bytes `span`, which are whole pages of one block. Readers wait for them as for any
-        fetch.
+        fetch. The task ends the `transfer`.
         """
-        return self._begin(body, self._names(body, span.start, span.stop), pieces)
+        fetch = self._begin(body, self._names(body, span.start, span.stop), transfer, pieces)
+        if transfer.is_background:  # A job may leave the pages to later readers.
+            fetch.wanted_until_s = math.inf
+        return fetch.task
 
     def _send(self, call: ReadPages, start: int, pages: Sequence[_Page]) -> bytes:
         """Return the bytes that a call wants from these pages, which begin at `start` (spec: Send of Pages.tla)."""
@@ -195,48 +236,91 @@ class Blocks:
         self._trace.sent(call.body, start, content)
         return content[call.start - start : call.stop - start]
 
-    def _begin(self, body: Body, names: Sequence[Name], pieces: Pieces | None) -> asyncio.Task[None]:
-        pending: dict[Name, _Pending] = {name: asyncio.get_running_loop().create_future() for name in names}
-        self._pending |= pending
-        self._shares.add(Holder(origin=body.origin_id), len(pending))
-        return self._calls.spawn(self._fill(body, pending, pieces))
+    async def _wait(self, call: ReadPages, first: Name, pending: Mapping[Name, _Pending]) -> None:
+        """Keep the fetches of a call's pages going, and wait until the call should return."""
+        for fetch in dict.fromkeys(self._fetches[name] for name in pending if name in self._fetches):
+            fetch.wanted_until_s = max(fetch.wanted_until_s, asyncio.get_running_loop().time() + WANTED_S)
+            if call.urgency == "client":
+                fetch.transfer.promote()
+        needs_first = call.urgency == "client" and not call.is_prompt and first in pending
+        if needs_first and not (await asyncio.wait((pending[first],), timeout=REPEAT_S))[0]:
+            return
+        await asyncio.wait(
+            pending.values(), timeout=PROMPT_S if call.is_prompt or call.urgency == "client" else REPEAT_S
+        )
 
-    async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
-        names, received = list(pending), list[_Page]()
+    def _expedite(self, call: ReadPages, names: Sequence[Name], awaited: _Pending) -> None:
+        """Move the first pages of a client's call to a small fetch, unless they are about to arrive."""
+        if (fetch := self._fetches.get(names[0])) is None or fetch.pages[names[0]] is not awaited:
+            return
+        position = fetch.lacking.index(names[0])
+        if fetch.transfer.admitted.is_set() and position < self._small_pages:
+            return
+        self._release(fetch, fetch.lacking[position:], None)
+        del fetch.lacking[position:]
+        if not fetch.pages:
+            fetch.task.cancel()
+        self._enqueue(call, list(takewhile(lambda name: name not in self._fetches, names[: self._small_pages])))
+
+    def _enqueue(self, call: ReadPages, names: Sequence[Name]) -> None:
+        if not self._shares.may_take(Holder(origin=call.body.origin_id), PENDING_PAGES_MAX):
+            raise Overloaded("too many reads wait for this bucket's origin; slow down")
+        size_bytes = self._end(call.body, names[-1]) - names[0].start
+        transfer = self._downloads_of(call.body).enqueue(size_bytes, is_background=call.urgency != "client")
+        with in_exchange(self._new_id()):
+            self._begin(call.body, names, transfer, None)
+
+    def _begin(self, body: Body, names: Sequence[Name], transfer: Transfer, pieces: Pieces | None) -> _Fetch:
+        loop = asyncio.get_running_loop()
+        pages: dict[Name, _Pending] = {name: loop.create_future() for name in names}
+        fetch = _Fetch(body, transfer, pages, list(names), loop.time() + WANTED_S)
+        self._fetches |= dict.fromkeys(names, fetch)
+        self._shares.add(Holder(origin=body.origin_id), len(names))
+        fetch.task = self._calls.spawn(self._fill(fetch, pieces))
+        return fetch
+
+    def _release(self, fetch: _Fetch, names: Sequence[Name], failure: AmberioError | None) -> None:
+        """Take pages away from a fetch. Readers that still wait for them get `failure`, or call again if it is None."""
+        self._shares.add(Holder(origin=fetch.body.origin_id), -len(names))
+        for name in names:
+            if not (page := fetch.pages.pop(name)).done():
+                page.set_result(failure)
+            if self._fetches.get(name) is fetch:
+                del self._fetches[name]
+
+    async def _fill(self, fetch: _Fetch, pieces: Pieces | None) -> None:
+        body, lacking, first, received = fetch.body, fetch.lacking, fetch.lacking[0], list[_Page]()
         failure: AmberioError | None = OriginUnavailable("the fetch from the origin was interrupted; try again")
 
-        def receive(name: Name, page: _Page, exchange: str = "") -> None:
-            self._trace.fetched(body, name.start, page, exchange)
+        def receive(page: _Page, exchange: str = "") -> None:
+            self._trace.fetched(body, lacking[0].start, page, exchange)
             received.append(page)
-            pending[name].set_result(page)
+            fetch.pages[lacking.pop(0)].set_result(page)
 
         async def ask_other_nodes(*, asks_all: bool) -> None:
-            for name, page in await self._from_fallbacks(body, names[len(received) :], asks_all=asks_all):
-                receive(name, page)
+            for _, page in await self._from_fallbacks(body, lacking, asks_all=asks_all):
+                if lacking:
+                    receive(page)
 
         try:
-            async with self._fetches.setdefault(body.origin_id, asyncio.Semaphore(FETCHES_MAX)):
-                if pieces is None and not self._dequeue(names):
-                    failure = None
-                    return
-                if pieces is None and self._store.is_pinned(body.origin_id, body.key):
-                    await ask_other_nodes(asks_all=True)
-                try:
-                    async for name, page in self._resuming(body, names[len(received) :], pieces):
-                        receive(name, page, EXCHANGE.get())
-                except AmberioError as error:
-                    failure = copy(error)
-                    if isinstance(error, OriginError) and names[len(received) :]:
-                        await ask_other_nodes(asks_all=False)
-                if received:
-                    await self._store.put({names[0]: b"".join(received)})
+            if pieces is None and self._store.is_pinned(body.origin_id, body.key):
+                await ask_other_nodes(asks_all=True)
+            if pieces is None and lacking:
+                await fetch.transfer.admitted.wait()
+            try:
+                await self._download(fetch, pieces, lambda page: receive(page, EXCHANGE.get()))
+                failure = None
+            except AmberioError as error:
+                failure = copy(error)
+                if isinstance(error, OriginCorrupted) and received:
+                    return  # The wrong bytes may be in any of the pages.
+                if isinstance(error, OriginError) and lacking:
+                    await ask_other_nodes(asks_all=False)
+            if received:
+                await self._store.put({first: b"".join(received)})
         finally:
-            self._shares.add(Holder(origin=body.origin_id), -len(pending))
-            for name, waiting in pending.items():
-                if not waiting.done():
-                    waiting.set_result(failure)
-                if self._pending.get(name) is waiting:
-                    del self._pending[name]
+            fetch.transfer.end()
+            self._release(fetch, list(fetch.pages), failure)
 
     async def _from_fallbacks(
         self, body: Body, names: Sequence[Name], *, asks_all: bool
@@ -246,18 +330,13 @@ class Blocks:
         partition = partition_of(body.origin_id, body.key, call.start // self._block_bytes)
         return self._pages_in({names[0]: await self._calls.search(partition, call, asks_all=asks_all)})
 
-    def _dequeue(self, names: Sequence[Name]) -> bool:
-        """Take the pages of a fetch off the queue, and return whether a reader still waits for any of them."""
-        return max(self._wanted_until_s.pop(name, math.inf) for name in names) >= asyncio.get_running_loop().time()
-
-    async def _resuming(
-        self, body: Body, names: list[Name], adopted: Pieces | None
-    ) -> AsyncGenerator[tuple[Name, _Page], None]:
-        """Fetch consecutive pages, and yield each with its name.
+    async def _download(self, fetch: _Fetch, adopted: Pieces | None, receive: Callable[[_Page], None]) -> None:
+        """Pass the lacking pages of a fetch to `receive`, which removes them, until none is lacking or wanted.
 
         A response that breaks off is continued by a new request, as long as each request brings at least one page.
         """
-        while names:
+        body, names = fetch.body, fetch.lacking
+        while names and (adopted or fetch.is_wanted):
             start, stop = names[0].start, self._end(body, names[-1])
             begun, at = bytearray(), start
             try:
@@ -265,10 +344,11 @@ class Blocks:
                     async for piece in pieces:
                         rest = memoryview(piece)
                         while names and len(rest) >= (lacking := min(self._page_bytes, stop - at) - len(begun)):
-                            page = b"".join((begun, rest[:lacking])) if begun else rest[:lacking]
-                            yield names.pop(0), page
+                            receive(page := b"".join((begun, rest[:lacking])) if begun else rest[:lacking])
                             begun, rest, at = bytearray(), rest[lacking:], at + len(page)
                         begun += rest
+                        if at < stop and not (names and fetch.is_wanted):
+                            return
                 if names:
                     raise OriginUnavailable(f"the origin has sent too few bytes of {body.key!r}; try again")
             except OriginUnavailable:

@@ -81,6 +81,8 @@ class MaxAges(msgspec.Struct, frozen=True, array_like=True):
 
 CacheStatus = Literal["hit", "miss", "stale"]
 """The source of a response: the index within the TTL, the origin, or the index after the TTL."""
+Urgency = Literal["client", "background", "guess"]
+"""Who needs some bytes: a waiting client, a job or a client that will read them later, or perhaps nobody."""
 
 
 class Found(msgspec.Struct, frozen=True, array_like=True):
@@ -118,8 +120,8 @@ class PagesRead(msgspec.Struct, frozen=True, array_like=True):
 
     content: bytes
     is_hit: bool
-    is_queued: bool = False
-    """Whether there is no content because a fetch has not begun yet. The caller then repeats its call."""
+    is_pending: bool = False
+    """Whether there is no content because the pages have not arrived yet. The caller then repeats its call."""
 
 
 class OriginLag(msgspec.Struct, frozen=True):
@@ -254,12 +256,14 @@ class Lookup(_Call, frozen=True):
         ages: The ages up to which an entry of the index may be used.
         wanted: The bytes that the reader will want, so that a miss can fetch them too, or None.
         needs_checksum: Whether an entry that may lack the object's checksum counts as a miss.
+        is_background: Whether the wanted bytes yield to the transfers of clients.
     """
 
     key: Key
     ages: MaxAges
     wanted: Wanted | None
     needs_checksum: bool
+    is_background: bool = False
 
 
 class Refresh(_Call, frozen=True):
@@ -370,17 +374,22 @@ class HasPages(_Call, frozen=True):
 class ReadPages(_Call, frozen=True):
     """A call for the bytes [start, stop) of a body, which must be in one block. The response is `PagesRead`.
 
-    If `is_prefetch` is true, the bytes are only cached, and the response has no content. If `is_prompt` is true, the
-    call returns without content when the origin keeps it waiting, and the fetch goes on.
+    No call lasts as long as a transfer. A client's call returns the first bytes that have arrived, and any other call
+    returns all bytes or none. The fetch goes on for as long as calls ask for its pages.
+
+    Attributes:
+        is_prefetch: Whether the bytes are only cached, so that the response has no content.
+        is_prompt: Whether the call returns almost at once if the origin keeps it waiting.
+        is_continued: Whether the reader has already waited for this block, so that eviction counts no further use.
     """
 
     body: Body
     start: int
     stop: int
+    urgency: Urgency = "client"
     is_prefetch: bool = False
     is_prompt: bool = False
-    is_repeated: bool = False
-    """Whether the caller understands `PagesRead.is_queued`. Its queued fetches are dropped when it stops calling."""
+    is_continued: bool = False
 
 
 class PeekPages(_Call, frozen=True):
@@ -388,6 +397,14 @@ class PeekPages(_Call, frozen=True):
 
     The response is `PagesRead`, without content unless the node has all of the pages.
     """
+
+    body: Body
+    start: int
+    stop: int
+
+
+class DropPages(_Call, frozen=True):
+    """A call that makes a node discard the pages [start, stop) of one block, because some of them are corrupt."""
 
     body: Body
     start: int
@@ -539,7 +556,7 @@ class ReportPin(_Call, frozen=True):
 HolderCall = PollPin | Inspect | HoldBlock | ReleaseBlocks | FindParts
 PinCall = HolderCall | ReportPin
 ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
-PagesCall = ReadPages | PeekPages | PutPages | ProvisionalCall
+PagesCall = ReadPages | PeekPages | DropPages | PutPages | ProvisionalCall
 ReplicaCall = ReadPage | TakeNote | AbandonWrite | FindDoubts | Publish | Suspect
 CacheCall = Lookup | Refresh | ReadEntry | ReplicaCall | HasPages | PagesCall
 OriginCall = CacheCall | PinCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments
@@ -641,7 +658,7 @@ class NodeCalls(Generic[Call]):
         if failure is None:
             result = wire.decode(response, type=response_type)
             return (
-                cast(T, PagesRead(pages, result.is_hit, result.is_queued)) if isinstance(result, PagesRead) else result
+                cast(T, PagesRead(pages, result.is_hit, result.is_pending)) if isinstance(result, PagesRead) else result
             )
         raise failure.error()
 
@@ -708,7 +725,7 @@ class NodeCalls(Generic[Call]):
         except AmberioError as error:
             return wire.encode((_Failure.of(error), None)), b""
         if isinstance(result, PagesRead):
-            return wire.encode((None, PagesRead(b"", result.is_hit, result.is_queued))), result.content
+            return wire.encode((None, PagesRead(b"", result.is_hit, result.is_pending))), result.content
         return wire.encode((None, result)), b""
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

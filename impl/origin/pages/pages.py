@@ -3,13 +3,16 @@
 Each block is kept by one node, chosen by rendezvous hashing, so the cluster fetches and stores it once. If that node is
 down, the next one fetches it. Nodes may disagree about this: that costs a fetch, and nothing else. If that
 fetch fails, the node looks for the pages on the next nodes.
+
+Read-ahead only has to hide the time that a request takes to begin. A block is therefore requested shortly before its
+reader is expected to reach it: several blocks at once on a fast link, and one after the other on a slow one.
 """
 
 import asyncio
+import math
 from collections import OrderedDict, deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import suppress
-from itertools import chain, islice
 from typing import Final
 
 import msgspec
@@ -18,14 +21,15 @@ from msgspec.structs import replace
 from impl.base.budget import Budget
 from impl.base.errors import AmberioError
 from impl.base.request_scope import unless_client_leaves
-from impl.base.requester import note_miss
+from impl.base.requester import IN_BACKGROUND, note_miss
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import MID_STREAM_WAIT_S, LentPart
-from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PeekPages, PutPages, ReadPages
+from impl.origin.client.admission import LIMIT_MAX
+from impl.origin.pages.calls import Body, CacheCalls, DropPages, Key, PagesRead, PeekPages, PutPages, ReadPages, Urgency
 from impl.protocol.cache import partition_of
 
-FIRST_PAGES: Final = 4
-"""The number of pages that a long read asks for first, so that its client gets them while the rest arrives."""
+AHEAD_S: Final = 1.5
+"""The time before a reader is expected to need a block at which the block is requested."""
 SEQUENTIAL_READS: Final = 3
 """The number of reads of adjacent ranges after which the following bytes are prefetched."""
 SEQUENCES_MAX: Final = 1024
@@ -40,37 +44,56 @@ class _Sequence(msgspec.Struct):
     prefetched_to: int = 0
 
 
-class _LentBlock(LentPart):
-    """A block that is being read, whose memory other readers may take while it waits for the origin.
+class _Pace:
+    """The number of bytes that a reader is expected to take within AHEAD_S. It begins at 0, as in TCP's slow start."""
 
-    A slow origin must not hold up reads of cached data. A reader that has lost its memory waits until the block is
-    cached, and then asks for the memory and the block again.
+    def __init__(self) -> None:
+        self.ahead_bytes = 0
+        self._at_s = asyncio.get_running_loop().time()
+
+    def add(self, size_bytes: int) -> None:
+        now_s = asyncio.get_running_loop().time()
+        self.ahead_bytes = int(self.ahead_bytes * math.exp(2 * (self._at_s - now_s) / AHEAD_S)) + 2 * size_bytes
+        self._at_s = now_s
+
+
+class _LentBlock(LentPart):
+    """The first bytes of a range in one block, whose memory other readers may take while it waits for the origin.
+
+    A slow origin must not hold up reads of cached data. A reader that has lost its memory waits until the bytes have
+    arrived, and then asks for the memory and the bytes again.
     """
 
     def __init__(self, budget: Budget, call: ReadPages, ask: Callable[[ReadPages], Awaitable[bytes]]) -> None:
         super().__init__(budget, range(call.start, call.stop), self._fetch_unless_recalled)
-        self._call = call
+        self.call = call
         self._ask = ask
         self._waiting: asyncio.Timeout | None = None
         self._was_recalled = False
 
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the bytes have been requested, and the origin has not sent them promptly."""
+        return self._waiting is not None
+
     async def piece(self, start: int, end: int, wait_s: float) -> bytes:
+        """Return those of the bytes [start, end) that had arrived when the block was read, which may be none."""
         with suppress(TimeoutError):
             return await super().piece(start, end, wait_s)
         self.close()
-        await self._ask(replace(self._call, is_prefetch=True))
+        await self._ask(replace(self.call, is_prefetch=True))
         return await super().piece(start, end, wait_s)
 
     async def _fetch_unless_recalled(self) -> bytes:
-        """Return the block's bytes, or raise TimeoutError if its memory is recalled during the wait for the origin.
+        """Return the first bytes, or raise TimeoutError if their memory is recalled during the wait for the origin.
 
         The memory is recalled only once, because the cache may have no space to keep the block.
         """
-        if content := await self._ask(replace(self._call, is_prompt=not self._was_recalled)):
+        if content := await self._ask(replace(self.call, is_prompt=not self._was_recalled)):
             return content
         try:
             async with asyncio.timeout(None) as self._waiting:
-                return await self._ask(self._call)
+                return await self._ask(replace(self.call, is_continued=True))
         except TimeoutError:
             self._was_recalled = True
         finally:
@@ -105,49 +128,67 @@ class Pages:
     async def read(self, body: Body, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         """Yield the bytes [start, stop) of a body from the cluster's page cache, which fetches any that it lacks.
 
+        Bytes are yielded as they arrive from the origin. The reader counts as a client unless it is `in_background`.
+
         Raises:
             ReplacedMeanwhile: Some bytes are not cached, and the origin no longer has this version.
             Overloaded: Too many reads are waiting for memory or for the origin.
             OriginError: A fetch has failed.
         """
-        self._follow(body, start, stop)
-        first_bytes = FIRST_PAGES * self.page_bytes
-        split = start - start % self.page_bytes + first_bytes if stop - start > 4 * first_bytes else start
-        spans = chain(self._by_block(start, split), self._by_block(split, stop))
-        window: deque[tuple[range, _LentBlock]] = deque()
-        wait_s, piece_bytes, blocks_max = (
-            self._request_s,
-            self._advanced.piece_bytes,
-            self._advanced.cache_read_ahead_blocks,
-        )
-        width = max(blocks_max // 2, 1)  # a client may ask for all and take only the start
+        urgency: Urgency = "background" if IN_BACKGROUND.get() else "client"
+        if urgency == "client":
+            self._follow(body, start, stop)
+        window: deque[_LentBlock] = deque()
+        wait_s, pace = self._request_s, _Pace()
         try:
-            while True:
-                for span in islice(spans, width - len(window)):
-                    part = _LentBlock(self.budget, ReadPages(body, span.start, span.stop), self._read_block)
-                    window.append((span, part))
-                    part.read_ahead()
+            while start < stop:
                 if not window:
-                    return
-                span, part = window[0]
-                for at in span[::piece_bytes]:
-                    yield await part.piece(at, min(at + piece_bytes, span.stop), wait_s)
+                    window.append(self._lend(ReadPages(body, start, next(self._by_block(start, stop)).stop, urgency)))
+                self._read_ahead(window, start + pace.ahead_bytes if urgency == "client" else stop, stop)
+                part = window[0]
+                part.call = replace(part.call, urgency=urgency)
+                piece = b""
+                if not (part.is_waiting and urgency == "client"):  # Otherwise its call would wait for the whole block.
+                    piece = await part.piece(start, min(start + self._advanced.piece_bytes, part.call.stop), wait_s)
+                start += len(piece)
+                if start == part.call.stop:
+                    window.popleft().close()
+                elif not piece:
+                    part.close()
+                    window[0] = self._lend(replace(part.call, start=start, is_continued=True))
+                if piece:
+                    pace.add(len(piece))
+                    yield piece
                     wait_s = MID_STREAM_WAIT_S
-                window.popleft()[1].close()
-                width = min(width + 2, blocks_max)
         finally:
-            for _, part in window:
+            for part in window:
                 part.close()
 
-    async def prefetch(self, body: Body, start: int, stop: int) -> None:
+    async def prefetch(self, body: Body, start: int, stop: int, urgency: Urgency = "background") -> None:
         """Load the bytes [start, stop) of a body into the page cache, and wait for that. Raises as `read` does."""
         spans = self._by_block(start, stop)
-        while batch := list(islice(spans, self._advanced.cache_read_ahead_blocks)):
-            await asyncio.gather(*(self._ask(ReadPages(body, span.start, span.stop, True)) for span in batch))
+
+        async def work() -> None:
+            for span in spans:
+                await self._ask(ReadPages(body, span.start, span.stop, urgency, is_prefetch=True))
+
+        count = min((stop - start) // self.block_bytes + 2, LIMIT_MAX)  # The links decide how many fetches run.
+        workers = [self.calls.spawn(work()) for _ in range(count)]
+        try:
+            await asyncio.gather(*workers)
+        finally:
+            for worker in workers:
+                worker.cancel()
 
     async def block(self, body: Body, span: range) -> bytes:
-        """Return one block of a body, without reading ahead. The caller bounds the memory. Raises as `read` does."""
-        return (await self._ask(ReadPages(body, span.start, span.stop))).content
+        """Return one block of a body for a background job. The caller bounds the memory. Raises as `read` does."""
+        return (await self._ask(ReadPages(body, span.start, span.stop, "background"))).content
+
+    async def drop(self, body: Body, start: int, stop: int) -> None:
+        """Discard the cached bytes [start, stop) of a body, which have turned out to be corrupt."""
+        for span in self._by_block(start, stop):
+            call = DropPages(body, span.start, span.stop)
+            await self.calls.ask_each(dict.fromkeys(self.nodes_for(body, span.start), call), type(None))
 
     async def peek(self, body: Body, span: range) -> bytes:
         """Return one block of a body if any node has all of it, and otherwise b"". The origin is not asked."""
@@ -165,9 +206,23 @@ class Pages:
                 async with self._putting:
                     await self.calls.ask_first(self.nodes_for(body, span.start), call, type(None))
 
-    def nodes_for(self, body: Body, offset: int) -> list[str]:
+    def nodes_for(self, body: Key, offset: int) -> list[str]:
         """Return the id of the node that caches the block at a byte offset, followed by its fallbacks in order."""
         return self.calls.by_preference(partition_of(body.origin_id, body.key, offset // self.block_bytes))
+
+    def _lend(self, call: ReadPages) -> _LentBlock:
+        return _LentBlock(self.budget, call, self._read_block)
+
+    def _read_ahead(self, window: deque[_LentBlock], horizon: int, stop: int) -> None:
+        """Request the blocks that begin before the offset `horizon`, and stop waiting for those far beyond it."""
+        while len(window) > 1 and window[-1].is_waiting and window[-1].call.start > horizon + self.block_bytes:
+            window.pop().close()
+        while len(window) < self._advanced.cache_read_ahead_blocks and (last := window[-1].call).stop < min(
+            horizon, stop
+        ):
+            span = next(self._by_block(last.stop, stop))
+            window.append(self._lend(ReadPages(last.body, span.start, span.stop, "background")))
+            window[-1].read_ahead()
 
     async def _read_block(self, call: ReadPages) -> bytes:
         try:
@@ -180,9 +235,12 @@ class Pages:
         return result.content
 
     async def _ask(self, call: ReadPages) -> PagesRead:
-        call = replace(call, is_repeated=True)
-        while (result := await self.calls.ask_first(self.nodes_for(call.body, call.start), call, PagesRead)).is_queued:
-            pass
+        """Send a call to the node that caches its block. Unless the call is prompt, repeat it until it has a result."""
+        result = await self.calls.ask_first(self.nodes_for(call.body, call.start), call, PagesRead)
+        while result.is_pending and not call.is_prompt:
+            call = replace(call, is_continued=True)
+            result = await self.calls.ask_first(self.nodes_for(call.body, call.start), call, PagesRead)
+            result = replace(result, is_hit=False)
         return result
 
     def _follow(self, body: Body, start: int, stop: int) -> None:
@@ -199,7 +257,7 @@ class Pages:
         ahead_bytes = min(stop - sequence.start, self._advanced.cache_read_ahead_blocks * self.block_bytes)
         if sequence.reads >= SEQUENTIAL_READS and sequence.prefetched_to < stop + ahead_bytes // 2:
             first, sequence.prefetched_to = max(stop, sequence.prefetched_to), stop + ahead_bytes
-            self.calls.spawn(self.prefetch(body, first, min(sequence.prefetched_to, body.size_bytes)))
+            self.calls.spawn(self.prefetch(body, first, min(sequence.prefetched_to, body.size_bytes), "guess"))
 
     def _by_block(self, start: int, stop: int) -> Iterator[range]:
         while start < stop:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from impl.base.environment import Clock
 from impl.base.errors import OriginConflict, ReplacedMeanwhile
 from impl.base.model import Head, inline_limit_bytes, version_path
+from impl.base.requester import in_background
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket.interface import ListOptions
@@ -153,7 +154,11 @@ class SharedSource:
 
     async def look_up(self, found: CurrentObject) -> CurrentObject | None:
         key = self._key(found.key)
-        wanted = Wanted(is_one_block=True) if 0 < found.size_bytes <= self.bucket.pages.block_bytes else None
+        wanted = (
+            Wanted(0, found.size_bytes, is_one_block=True)
+            if 0 < found.size_bytes <= self.bucket.pages.block_bytes
+            else None
+        )
         await self.bucket.lookups.refresh(Refresh(key, wanted, is_awaited=True))
         if (known := await self.bucket.index.get(key, ANY_AGE)) is None or known.description.etag is None:
             return None
@@ -241,7 +246,9 @@ class ExclusiveSource:
         if content := await self.pages.peek(body, span):
             return content
         if not head.is_imported:
-            return b"".join([piece async for piece in self.tiering.paged.read(body.path, head, span.start, span.stop)])
+            with in_background():
+                pieces = self.tiering.paged.read(body.path, head, span.start, span.stop)
+                return b"".join([piece async for piece in pieces])
         try:
             return await self.pages.block(body, span)
         except ReplacedMeanwhile:

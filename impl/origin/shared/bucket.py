@@ -23,7 +23,7 @@ from impl.base.errors import (
     ReplacedMeanwhile,
 )
 from impl.base.request_scope import unless_client_leaves
-from impl.base.requester import note_miss
+from impl.base.requester import IN_BACKGROUND, note_miss
 from impl.origin.client.exchange import in_exchange
 from impl.origin.client.link import Traffic
 from impl.origin.client.requests import SSE, OriginRequest, text_of
@@ -97,7 +97,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
                 even in an outage.
             needs_checksum: Whether an entry that may lack the object's checksum counts as a miss.
         """
-        call = Lookup(self._key(key), self._ages(max_age_s), wanted, needs_checksum)
+        call = Lookup(self._key(key), self._ages(max_age_s), wanted, needs_checksum, IN_BACKGROUND.get())
         try:
             found = await self.lookups.lookup(call)
             if found.description.etag is None and await self._may_be_hidden(key, found.description):

@@ -171,17 +171,20 @@ class Lookups:
             await asyncio.wait((refresh.result,), timeout=STALE_AFTER_S)
             if found := await self._known(call, Freshness(call.ages.ttl_s)):
                 return found
-        return await self._fetch(call.key, call.wanted)
+        return await self._fetch(call.key, call.wanted, is_background=call.is_background)
 
-    async def _fetch(self, key: Key, wanted: Wanted | None, purpose: Purpose = "read") -> Found:
+    async def _fetch(
+        self, key: Key, wanted: Wanted | None, purpose: Purpose = "read", *, is_background: bool = True
+    ) -> Found:
         """Ask the origin about a key, and publish the response. Bytes are fetched only if no node has any."""
         client = await self._origins.current_client(key.bucket, key.origin_id)
         if wanted is not None:
             has_pages = await self._calls.ask_most(dict.fromkeys(self._calls.nodes(), HasPages(key)), bool, 1)
             wanted = None if any(has_pages.values()) else wanted
-        exchange = await self._index.note(key.origin_id, [only(key.key)], purpose)
-        with in_exchange(exchange.id):
-            found = await self._misses.ask(client, key, wanted)
+        async with self._misses.first_bytes(client, key, wanted, is_background=is_background) as first:
+            exchange = await self._index.note(key.origin_id, [only(key.key)], purpose)
+            with in_exchange(exchange.id):
+                found = await self._misses.ask(client, key, first)
         await self.publish(key.bucket, exchange, observation_of(key.key, found.description))
         return found
 

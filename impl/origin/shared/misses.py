@@ -1,7 +1,10 @@
 """Asks an origin about a key, with one request that also brings the first bytes that the reader wants. Spec: Ask."""
 
+import asyncio
 import re
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from typing import Final
@@ -11,6 +14,7 @@ from msgspec.structs import replace
 from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable
 from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, RESTORE, STORAGE_CLASS, labels_of
 from impl.origin.bucket.labels import ENCRYPTED
+from impl.origin.client.admission import SMALL_BYTES, Transfer
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.responses import OriginResponse
@@ -23,6 +27,8 @@ from impl.protocol.cache import Description, Headers, Observation, Presumed
 
 ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024
 """The maximum total size of the bodies that misses receive at once. Beyond it, readers fetch their pages in turn."""
+ADMISSION_S: Final = 5.0
+"""The time for which a background miss waits for the link. It then sends a HEAD, and its bytes are fetched later."""
 CHECKSUM_UNKNOWN: Final = "checksum-unknown=\n"
 """The label of an object that only the response to a range request has shown. A list or a HEAD replaces the labels."""
 _OF_OBJECTS: Final = (
@@ -105,6 +111,16 @@ async def describe(client: OriginClient, key: str, customer_key: Mapping[str, st
     return replace(_described(response), headers=None) if customer_key else _described(response)
 
 
+@dataclass
+class FirstBytes:
+    """The bytes that a miss fetches: the headers that select them, and their place on the link."""
+
+    headers: dict[str, str]
+    transfer: Transfer
+    is_adopted: bool = False
+    """Whether the transfer goes on after the miss, as a fetch of `Blocks`."""
+
+
 class Misses:
     """The component that asks shared origins about keys without a fresh cache entry, and caches their first bytes."""
 
@@ -114,48 +130,81 @@ class Misses:
         self._pages = pages
         self._arriving: dict[OriginResponse, int] = {}
 
-    async def ask(self, client: OriginClient, key: Key, wanted: Wanted | None) -> Found:
-        """Ask the origin what it has under a key now, and cache the first `wanted` bytes with the same request.
+    @asynccontextmanager
+    async def first_bytes(
+        self, client: OriginClient, key: Key, wanted: Wanted | None, *, is_background: bool
+    ) -> AsyncIterator[FirstBytes | None]:
+        """Yield the `wanted` bytes that a miss within the block should fetch, or None if it should send a HEAD.
 
-        The result for a missing key has the ETag None. If no bytes are wanted, a HEAD is sent. Raises OriginUnavailable
-        or NegativeResponse if the origin has failed, or has refused the request.
+        A client's miss does not wait for the link, because the client needs the object's headers.
         """
-        if wanted is None or (span := self._first_range(wanted)) is None:
+        if wanted is None or (found := self._first_range(key, wanted)) is None:
+            yield None
+            return
+        transfer = client.link.downloads.enqueue(found[1], is_background=is_background)
+        first = FirstBytes({} if wanted.is_one_block else {"range": f"bytes={found[0]}"}, transfer)
+        try:
+            with suppress(TimeoutError):
+                if is_background:
+                    await asyncio.wait_for(transfer.admitted.wait(), ADMISSION_S)
+            yield first if transfer.admitted.is_set() or not is_background else None
+        finally:
+            if not first.is_adopted:
+                transfer.end()
+
+    async def ask(self, client: OriginClient, key: Key, first: FirstBytes | None) -> Found:
+        """Ask the origin what it has under a key now, and cache the object's `first` bytes with the same request.
+
+        The result for a missing key has the ETag None. If `first` is None, a HEAD is sent. Raises OriginUnavailable or
+        NegativeResponse if the origin has failed, or has refused the request.
+        """
+        if first is None:
             return Found(await describe(client, key.key))
-        headers = _WITH_CHECKSUM | ({} if wanted.is_one_block else {"range": f"bytes={span}"})
+        headers = _WITH_CHECKSUM | first.headers
         try:
             response = await client.open(OriginRequest("GET", key.key, headers=headers))
         except NegativeResponse as refusal:
             return Found(await describe(client, key.key) if refusal.reply.status == 416 else _absence_in(refusal))
         refuse_ciphertext(client.origin, response)
         description = _described(response)
-        return Found(description, await self._keep(body_of(key, description), response))
+        return Found(description, await self._keep(body_of(key, description), response, first))
 
-    def _first_range(self, wanted: Wanted) -> str | None:
-        """Return the HTTP range that a miss fetches, such as `0-65535`: whole pages, of at most about one block.
+    def _first_range(self, key: Key, wanted: Wanted) -> tuple[str, int] | None:
+        """Return the HTTP range that a miss fetches, such as `0-65535`, and its size: whole pages, of up to a block.
 
-        Returns None if the wanted bytes are better fetched by several nodes.
+        Returns None if the wanted bytes are many, and another node may cache them. The miss would have to wait for all.
         """
         page_bytes, block_bytes = self._pages.page_bytes, self._pages.block_bytes
+        small_bytes = min(SMALL_BYTES, block_bytes)
         if wanted.start < 0:  # where pages begin depends on the size
-            return f"-{page_bytes - wanted.start - 1}" if -wanted.start <= block_bytes else None
+            size_bytes = page_bytes - wanted.start - 1
+            return (f"-{size_bytes}", size_bytes) if -wanted.start <= small_bytes else None
         start = wanted.start - wanted.start % page_bytes
-        stop = None if wanted.stop is None else wanted.stop + -wanted.stop % page_bytes
-        if stop is not None and stop - start <= block_bytes:
-            return f"{start}-{stop - 1}"
-        return f"{start}-{block_bytes - 1}" if start < block_bytes else None
+        block_stop = start - start % block_bytes + block_bytes
+        stop = block_stop if wanted.stop is None else wanted.stop + -wanted.stop % page_bytes
+        if stop - start > small_bytes:
+            if not self._is_ours(key, start):
+                return None
+            stop = min(stop, block_stop)
+        return f"{start}-{stop - 1}", stop - start
 
-    async def _keep(self, body: Body, response: OriginResponse) -> bytes | None:
+    def _is_ours(self, key: Key, offset: int) -> bool:
+        return self._pages.nodes_for(key, offset)[0] == self._node_id
+
+    async def _keep(self, body: Body, response: OriginResponse, first: FirstBytes) -> bytes | None:
         """Cache the body of a response if possible. Return it if it is a whole small object, and otherwise None."""
         span, page_bytes, block_bytes = response.extent()[0], self._pages.page_bytes, self._pages.block_bytes
-        ignores_ranges = len(span) > block_bytes + page_bytes
-        if ignores_ranges or (len(span) > page_bytes and sum(self._arriving.values()) >= ARRIVING_BYTES_MAX):
+        is_in_block = span.start % page_bytes == 0 and span.start % block_bytes + len(span) <= block_bytes
+        can_adopt = len(span) > page_bytes and is_in_block and self._is_ours(body, span.start)
+        is_too_long = not can_adopt and len(span) > min(SMALL_BYTES, block_bytes) + page_bytes
+        if is_too_long or (len(span) > page_bytes and sum(self._arriving.values()) >= ARRIVING_BYTES_MAX):
             response.close()
             return None
         self._arriving[response] = len(span)
-        is_ours = span.stop <= block_bytes and self._pages.nodes_for(body, 0)[0] == self._node_id
-        if is_ours and len(span) > page_bytes and span.start % page_bytes == 0:
-            self._blocks.adopt(body, span, response.pieces()).add_done_callback(lambda _: self._arriving.pop(response))
+        if can_adopt:
+            first.is_adopted = True
+            task = self._blocks.adopt(body, span, response.pieces(), first.transfer)
+            task.add_done_callback(lambda _: self._arriving.pop(response))
             return None
         try:
             content = await response.read_all()

@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.errors import AmberioError, NegativeResponse, ReplacedMeanwhile
-from impl.base.requester import note_list_began
+from impl.base.requester import in_background, note_list_began
 from impl.node.interface import ObjectNode
 from impl.origin.client.client import patiently
 from impl.origin.definition import Origin
@@ -67,10 +67,11 @@ async def warm(node: ObjectNode, caches: CacheService, origin: Origin, prefix: K
     step = WarmingStep()
     if not position.is_checking:
         position = replace(position, began_ms=note_list_began(position.began_ms))
-        if origin.is_shared:
-            step = await _warm_shared(caches.cache.shared(prefix.bucket, origin), prefix.key, position)
-        else:
-            step = await _warm_exclusive(node, prefix.bucket, origin, prefix.key, position)
+        with in_background():
+            if origin.is_shared:
+                step = await _warm_shared(caches.cache.shared(prefix.bucket, origin), prefix.key, position)
+            else:
+                step = await _warm_exclusive(node, prefix.bucket, origin, prefix.key, position)
         if step.next is not None:
             return step
         await asyncio.gather(
