@@ -316,7 +316,7 @@ class AdvancedSettings(Section, frozen=True):
     A longer run gets its own file, because SQLite would write it twice and sync it.
     """
     cache_read_ahead_blocks: _Concurrency = 8
-    """The number of blocks that are fetched from the origin concurrently for one client that reads sequentially."""
+    """The maximum number of blocks that are fetched concurrently for one client that reads sequentially."""
     cache_memory_bytes: Positive = 16 * MIB
     """The memory in which the cache of origins keeps recently used pages. Its index takes up to as much again."""
     cache_metadata_bytes_min: Positive = 256 * 1024

@@ -9,12 +9,15 @@ import pytest
 from impl.base.budget import Budget
 from impl.base.errors import Overloaded
 from impl.config.limits import AdvancedSettings
+from impl.origin.client.admission import TransferLimit
 from impl.origin.pages import blocks
 from impl.origin.pages.blocks import Blocks, Pieces
 from impl.origin.pages.calls import Body, NodeCalls, ReadPages
 from impl.origin.pages.pages import Pages
-from impl.tests.waiting import run_in_idle_time
+from impl.tests.waiting import LoopClock, run_in_idle_time
 from impl.tracing.tracer import NoTrace
+
+PAGE_BYTES = AdvancedSettings().cache_page_bytes
 
 
 class TwoNodes:
@@ -28,11 +31,12 @@ class TwoNodes:
         self._calls = NodeCalls[ReadPages](context, lambda call: self.blocks.read(call))
         calls = Mock(ask_first=self._calls.ask_first, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
         store = AsyncMock(is_pinned=lambda *_: False, read=AsyncMock(return_value={}))
-        self.blocks: Blocks = Blocks(store, calls, self._fetch, AdvancedSettings(), NoTrace())
+        downloads = TransferLimit(LoopClock(), has_deadlines=False)
+        self.blocks: Blocks = Blocks(store, calls, self._fetch, lambda _: downloads, AdvancedSettings(), NoTrace())
         self._pages = Pages(context, calls, Budget(1, "bytes"))
 
     def read(self, key: str, origin_id: str = "slow") -> asyncio.Task[None]:
-        return asyncio.create_task(self._pages.prefetch(Body("bucket", origin_id, key, "etag", 1), 0, 1))
+        return asyncio.create_task(self._pages.prefetch(Body("bucket", origin_id, key, "etag", PAGE_BYTES), 0, 1))
 
     def _send(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> Awaitable[tuple[bytes, bytes]]:
         return asyncio.shield(self._calls.serve(payload))  # a cancellation does not reach another node
@@ -40,7 +44,7 @@ class TwoNodes:
     async def _fetch(self, body: Body, start: int, stop: int) -> Pieces:
         await self.is_up.wait()
         self.fetched.append(body.key)
-        yield b"1"
+        yield bytes(stop - start)
 
 
 def test_a_queued_fetch_is_dropped_when_its_last_reader_has_left(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,7 +59,7 @@ def test_a_queued_fetch_is_dropped_when_its_last_reader_has_left(monkeypatch: py
         await staying
         assert nodes.fetched == ["begun", "shared"]
 
-    for name, value in {"FETCHES_MAX": 1, "REPEAT_S": 0.01, "WANTED_S": 0.02}.items():
+    for name, value in {"REPEAT_S": 0.01, "WANTED_S": 0.02}.items():
         monkeypatch.setattr(blocks, name, value)
     run_in_idle_time(check())
 

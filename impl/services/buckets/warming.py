@@ -4,6 +4,8 @@ The last steps check that the objects are still cached, because later ones may h
 """
 
 import asyncio
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Annotated, Final
@@ -24,9 +26,13 @@ from impl.protocol.key_ranges import below
 from impl.protocol.pins import covers
 
 STEP_OBJECTS: Final = 64
-STEP_BLOCKS: Final = 16
-STEP_S: Final = 10
-"""The approximate maximum duration of a warming step if the origin has a bandwidth limit."""
+STEP_S: Final = 10.0
+STEP_S_MAX: Final = 60.0
+"""A step ends after STEP_S if it has completed a span, and else after STEP_S_MAX. The next step joins its fetches."""
+SPAN_BLOCKS: Final = 16
+"""The number of blocks of an object by which the position advances."""
+QUEUED_BLOCKS_MAX: Final = 96
+"""The number of blocks that a step requests ahead of its position. The links decide how many are fetched at once."""
 PIN_REPORTS_MAX: Final = 5
 
 
@@ -71,7 +77,7 @@ async def warm(node: ObjectNode, caches: CacheService, origin: Origin, prefix: K
             if origin.is_shared:
                 step = await _warm_shared(caches.cache.shared(prefix.bucket, origin), prefix.key, position)
             else:
-                step = await _warm_exclusive(node, prefix.bucket, origin, prefix.key, position)
+                step = await _warm_exclusive(node, prefix.bucket, prefix.key, position)
         if step.next is not None:
             return step
         await asyncio.gather(
@@ -99,14 +105,10 @@ async def _warm_shared(bucket: SharedBucket, prefix: str, position: Position) ->
             await patiently(partial(bucket.warm_entry, folder, None))
     page = await patiently(partial(bucket.warm_page, PageQuery(prefix, position.after, STEP_OBJECTS)))
     sizes, is_truncated = {key: each.size_bytes for key, each in page.objects.items()}, page.next_after is not None
-    step, spans = _planned(bucket.origin, bucket.pages.block_bytes, sizes, is_truncated, position)
-    await asyncio.gather(*(_fetch(bucket, key, span, sizes[key], step) for key, span in spans.items()))
-    return step
+    return await _step(partial(_fetch, bucket), bucket.pages.block_bytes, sizes, is_truncated, position)
 
 
-async def _warm_exclusive(
-    node: ObjectNode, bucket: str, origin: Origin, prefix: str, position: Position
-) -> WarmingStep:
+async def _warm_exclusive(node: ObjectNode, bucket: str, prefix: str, position: Position) -> WarmingStep:
     """Warm the cache with the next batch of an exclusive bucket's objects, by reading them as a client would.
 
     An unreadable object is reported as skipped. Errors from listing the bucket, or from caching its list, propagate.
@@ -118,21 +120,17 @@ async def _warm_exclusive(
     page = await node.list_objects(start + prefix, STEP_OBJECTS, start + position.after if position.after else None)
     sizes = {item.path.removeprefix(start): item.size_bytes for item in page.items}
     block_bytes = advanced.cache_page_bytes * advanced.cache_block_pages
-    step, spans = _planned(origin, block_bytes, sizes, page.next_after is not None, position)
     reading = asyncio.Semaphore(advanced.job_concurrency)
 
-    async def read(key: str, span: range) -> None:
+    async def read(key: str, span: range) -> str:
         try:
             async with reading:
                 await _read(node, start + key, span, is_last=span.stop == sizes[key])
         except AmberioError as error:
-            step.skipped[key] = str(error)
-        else:
-            step.objects += span.stop == sizes[key]
-            step.size_bytes += len(span)
+            return str(error)
+        return ""
 
-    await asyncio.gather(*(read(key, span) for key, span in spans.items()))
-    return step
+    return await _step(read, block_bytes, sizes, page.next_after is not None, position)
 
 
 def _folder_key(prefix: str, position: Position) -> str:
@@ -152,29 +150,56 @@ async def _read(node: ObjectNode, path: str, span: range, *, is_last: bool) -> N
             pass
 
 
-def _planned(
-    origin: Origin, block_bytes: int, sizes: dict[str, int], is_truncated: bool, position: Position
-) -> tuple[WarmingStep, dict[str, range]]:
-    """Return an empty `WarmingStep` with its next position, and the byte range to fetch of each key."""
-    spans, (after, offset) = {}, (position.after, position.offset)
-    left_bytes = STEP_BLOCKS * block_bytes
-    left_bytes = min(left_bytes, STEP_S * origin.download_bytes_per_s or left_bytes)
+async def _step(
+    fetch: Callable[[str, range], Coroutine[None, None, str]],
+    block_bytes: int,
+    sizes: Mapping[str, int],
+    is_truncated: bool,
+    position: Position,
+) -> WarmingStep:
+    """Fetch the objects with these sizes from `position` on, until all are fetched or the step's time is over.
+
+    `fetch` caches a span of a key, and returns the reason why the key is skipped, or "".
+    """
+    step, spans = WarmingStep(), _spans(sizes, position.offset, SPAN_BLOCKS * block_bytes)
+    queued = deque[tuple[str, range, asyncio.Task[str]]]()
+    now_s = asyncio.get_running_loop().time
+    began_s, allowed_s = now_s(), STEP_S_MAX
+    try:
+        while True:
+            while sum(len(each[1]) for each in queued) < QUEUED_BLOCKS_MAX * block_bytes and (new := next(spans, None)):
+                queued.append((*new, asyncio.create_task(fetch(*new))))
+            if not queued:
+                return replace(step, next=position if is_truncated else None)
+            key, span, task = queued[0]
+            if not (await asyncio.wait((task,), timeout=began_s + allowed_s - now_s()))[0]:
+                return replace(step, next=position)
+            queued.popleft()
+            is_last, allowed_s = span.stop == sizes[key], STEP_S
+            position = replace(position, after=key, offset=0) if is_last else replace(position, offset=span.stop)
+            if reason := task.result():
+                step.skipped[key] = reason
+            else:
+                step.objects += is_last
+                step.size_bytes += len(span)
+    finally:
+        for *_, task in queued:
+            task.cancel()
+        await asyncio.gather(*(task for *_, task in queued), return_exceptions=True)
+
+
+def _spans(sizes: Mapping[str, int], offset: int, span_bytes: int) -> Iterator[tuple[str, range]]:
+    """Yield each key with each of its spans, of which it has at least one. The first key begins at `offset`."""
     for key, size_bytes in sizes.items():
-        spans[key] = span = range(offset, min(size_bytes, offset + left_bytes))
-        left_bytes -= len(span)
-        if span.stop < size_bytes:
-            offset, is_truncated = span.stop, True
-            break
-        after, offset = key, 0
-    return WarmingStep(next=replace(position, after=after, offset=offset) if is_truncated else None), spans
+        for start in range(offset, max(size_bytes, offset + 1), span_bytes):
+            yield key, range(start, min(start + span_bytes, size_bytes))
+        offset = 0
 
 
-async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int, step: WarmingStep) -> None:
+async def _fetch(bucket: SharedBucket, key: str, span: range) -> str:
     try:
         found = await patiently(partial(bucket.warm_entry, key, Wanted(span.start, span.stop) if span else None))
         await patiently(partial(bucket.prefetch, key, found, span.start, min(span.stop, found.description.size_bytes)))
     except (NegativeResponse, ReplacedMeanwhile) as error:
-        step.skipped[key] = str(error)
-    else:
-        step.objects += span.stop == listed_bytes
-        step.size_bytes += len(span)
+        return str(error)
+    return ""

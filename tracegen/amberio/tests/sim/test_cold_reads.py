@@ -1,0 +1,178 @@
+"""Cold reads over a limited link flow as they would without the cache. All times are simulated."""
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from itertools import pairwise
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from impl.origin.bucket.interface import ALWAYS, ObjectLabel
+from tracegen.amberio.cluster.client import admin
+from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
+from tracegen.amberio.cluster.deployment.simulated import SimDeployment
+from tracegen.amberio.cluster.sim.http import SimRequest, Transfer
+from tracegen.amberio.cluster.sim.simulation import simulation
+from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
+from tracegen.amberio.targets.incidents.site import IncidentSite
+from tracegen.core.bandwidth import BYTES_PER_MBIT, SharedLink
+from tracegen.core.cluster import Response
+from tracegen.core.run_paths import RunPaths
+
+KIB: Final = 1024
+MIB: Final = 1024 * KIB
+PAGE: Final = 64 * KIB
+MODES: Final = ["shared", "write_back"]
+
+
+class TimedRequest(SimRequest):
+    """A GET that records when it was sent, and when each piece of its response came."""
+
+    def __init__(self, key: str, span: range | None) -> None:
+        headers = [("range", f"bytes={span.start}-{span.stop - 1}")] if span else []
+        super().__init__("GET", f"/data/{key}", headers, None, Transfer())
+        self.times_s = [self._loop.time()]
+
+    def write(self, chunk: bytes) -> "asyncio.Future[None]":
+        self.times_s.append(self._loop.time())
+        return super().write(chunk)
+
+    def finish(self) -> None:
+        self.times_s.append(self._loop.time())
+        super().finish()
+
+    @property
+    def silence_s(self) -> float:
+        return max(later - earlier for earlier, later in pairwise(self.times_s))
+
+    @property
+    def took_s(self) -> float:
+        return self.times_s[-1] - self.times_s[0]
+
+
+class Edge:
+    """A cluster whose bucket `data` has the simulated origin."""
+
+    def __init__(self, site: IncidentSite) -> None:
+        self.site = site
+        self.bodies: dict[str, bytes] = {}
+        self.link = SharedLink(1e9, 1e9)
+
+    def store(self, key: str, size_bytes: int) -> None:
+        self.bodies[key] = body = random.Random(key).randbytes(size_bytes)
+        self.site.origin.fake_bucket.put_object(f"cloud/{key}", body, ObjectLabel("text/plain", {}), ALWAYS)
+
+    async def attach(self, mode: str, mbit: float, round_trip_s: float = 0.0) -> None:
+        await self.site.operator.attach("data", "s3://simulated/cloud/", mode=mode, endpoint_url="https://simulated")
+        await asyncio.sleep(5)
+        self.link = SharedLink(mbit * BYTES_PER_MBIT, mbit * BYTES_PER_MBIT, round_trip_s)
+        self.site.origin.share(self.link)
+
+    def send(self, key: str, span: range | None = None, number: int = 0) -> TimedRequest:
+        cluster = self.site.cluster
+        cluster.sim_node(cluster.nodes[number % len(cluster.nodes)]).accept(request := TimedRequest(key, span))
+        return request
+
+    async def read(self, key: str, span: range | None = None, number: int = 0) -> TimedRequest:
+        response = await (request := self.send(key, span, number)).result
+        assert isinstance(response, Response) and response.status in (200, 206), response
+        is_right = response.body == (self.bodies[key][span.start : span.stop] if span else self.bodies[key])
+        assert is_right
+        return request
+
+    async def warm(self, prefix: str) -> None:
+        sender, cursor = Sender(self.site.cluster, "n1", ROOT_KEY, timeout_s=70.0), "[]"
+        while cursor:
+            reply = await admin.call(sender, "WarmCache", {"bucket": "data", "prefix": prefix, "cursor": cursor})
+            assert not (reply.error or reply.document["skipped"] or reply.document["missing"]), reply
+            cursor = reply.document.get("next_cursor", "")
+
+
+def simulate(script: Callable[[Edge], Awaitable[None]], root: Path, nodes: int = 3) -> None:
+    async def main() -> None:
+        await deployment.cluster.start()
+        await script(Edge(IncidentSite(deployment, "cold reads", 1)))
+
+    (run_paths := RunPaths(root)).make()
+    with simulation(1, 3000.0) as sim:
+        shape, origin = ClusterShape(nodes, nodes, nodes // 2 + 1), OriginShape("s3", scope="bucket")
+        deployment = SimDeployment(sim, run_paths, shape, origin)
+        problems = sim.errors_of(main())
+    assert not problems, "\n".join(problems)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("mode", MODES)
+def test_readers_that_share_a_slow_link_are_never_left_in_silence_and_fetch_each_byte_once(
+    mode: str, tmp_path: Path
+) -> None:
+    async def script(edge: Edge) -> None:
+        for key in "abcd":
+            edge.store(key, 5 * MIB)
+        await edge.attach(mode, 2, round_trip_s=0.1)
+        requests = await asyncio.gather(*(edge.read(key, number=at) for at, key in enumerate("abcd")))
+        assert max(each.silence_s for each in requests) < 5
+        assert max(each.took_s for each in requests) < 20 * MIB / (2 * BYTES_PER_MBIT) / 0.9
+        assert edge.link.down.sent_bytes < 21 * MIB
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("mode", MODES)
+def test_a_range_does_not_wait_for_the_rest_of_a_block_that_another_reader_fetches(mode: str, tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", 4 * MIB)
+        await edge.attach(mode, 2)
+        whole = asyncio.ensure_future(edge.read("a"))
+        await asyncio.sleep(3)
+        assert (await edge.read("a", range(4 * MIB - PAGE, 4 * MIB), number=1)).took_s < 3
+        await whole
+        assert edge.link.down.sent_bytes < 4.2 * MIB
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("mode", MODES)
+def test_a_fetch_stops_when_its_reader_leaves_and_a_retry_continues_it(mode: str, tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", 5 * MIB)
+        await edge.attach(mode, 2)
+        request = edge.send("a")
+        await asyncio.sleep(4)
+        request.abort()
+        await asyncio.sleep(60)
+        assert edge.link.down.sent_bytes < 2.5 * MIB
+        await edge.read("a", number=1)
+        assert edge.link.down.sent_bytes < 5.3 * MIB
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+def test_adjacent_ranges_on_a_slow_link_fetch_nothing_beyond_them(tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", 4 * MIB)
+        await edge.attach("shared", 2)
+        for start in range(0, 2 * MIB, MIB // 2):
+            await edge.read("a", range(start, start + MIB // 2))
+        await asyncio.sleep(30)
+        assert edge.link.down.sent_bytes < 2.1 * MIB
+
+    simulate(script, tmp_path, nodes=1)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("mode", MODES)
+def test_warming_fills_a_slow_link_in_steps_that_are_shorter_than_its_transfers(mode: str, tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", 10 * MIB)
+        await edge.attach(mode, 1)
+        began_s = asyncio.get_running_loop().time()
+        await edge.warm("")
+        assert asyncio.get_running_loop().time() - began_s < 10 * MIB / BYTES_PER_MBIT / 0.9
+
+    simulate(script, tmp_path)
