@@ -14,7 +14,7 @@ MINUTES ?= $(if $(SINCE),5,60)
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder \
   $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model proof mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures formats lock clean
+.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model proof mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers bench-uplink containers week image dist docs reference fixtures formats lock clean
 
 # These stamps make a second `make` cost nothing. The first stands for the packages of `pip install .`, and the second
 # for those that the tests need as well.
@@ -172,6 +172,9 @@ bench-peers: .venv/.ready  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW an
 	test -d build/peers || micromamba create --quiet --yes --prefix "$$PWD/build/peers" --channel conda-forge \
 	  minio-server seaweedfs garage || true
 	$(BIN)/python -m ci.bench.server --chart build/performance.svg
+
+bench-uplink: .venv/.ready  ## real clients through the cache at 2, 20 and 200 Mbit/s, beside direct access and rclone (10 minutes)
+	$(BIN)/python -m ci.bench.cache.uplink $(OPTIONS)
 
 ##@ Release
 

@@ -24,6 +24,7 @@ BENCHMARKS = {
     "origin": "origin:main",
     "cache": "cache.peers:main",
     "cache_jobs": "cache.jobs:main",
+    "cache_uplink": "cache.uplink:main",
     "cache_lists": "cache.lists:main",
     "eviction": "cache.eviction:main",
     "healing_cost": "healing:cost",

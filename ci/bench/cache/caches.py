@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pyarrow.fs
+
 from ci.bench.load import KEY_ID, REGION, SECRET, Load, send_once
 from ci.bench.stores import BUCKET, daemons
 from integration.support.cluster import Nodes, running
@@ -19,12 +21,22 @@ NAME = BUCKET.lstrip("/")
 TTL_S = 3600
 
 
+def files(host: str) -> pyarrow.fs.S3FileSystem:
+    """Return PyArrow's file system for the S3 server at `host`."""
+    return pyarrow.fs.S3FileSystem(
+        access_key=KEY_ID, secret_key=SECRET, region=REGION, endpoint_override=f"http://{host}"
+    )
+
+
 @contextmanager
-def origin(home: Path) -> Iterator[tuple[str, str]]:
-    """Run MinIO with an empty bucket, and yield its direct `host:port` and its `host:port` through a slow link."""
+def origin(home: Path, shared_bytes_per_s: int = 0) -> Iterator[tuple[str, str]]:
+    """Run MinIO with an empty bucket, and yield its direct `host:port` and its `host:port` through a slow link.
+
+    All connections share the link's bandwidth if `shared_bytes_per_s` is given.
+    """
     (far,) = free_ports(1)
     with minio(home, KEY_ID, SECRET) as port:
-        link = [sys.executable, "-m", "ci.bench.cache.link", str(far), str(port)]
+        link = [sys.executable, "-m", "ci.bench.cache.link", str(far), str(port), str(shared_bytes_per_s)]
         with daemons([link], [f"http://127.0.0.1:{far}"]):
             send_once(f"127.0.0.1:{port}", Load("PUT", [BUCKET]))
             yield f"127.0.0.1:{port}", f"127.0.0.1:{far}"

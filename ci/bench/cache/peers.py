@@ -23,12 +23,11 @@ from typing import Final, NamedTuple
 
 import pyarrow
 import pyarrow.compute
-import pyarrow.fs
 import pyarrow.parquet
 import typer
 
 from ci.bench.cache import caches, link
-from ci.bench.load import KEY_ID, REGION, SECRET, Load, send_once, signed, wrk
+from ci.bench.load import KEY_ID, SECRET, Load, send_once, signed, wrk
 from ci.bench.stores import BUCKET
 from impl.config.schema import GIB, KIB, MIB
 from integration.support.clients import installed
@@ -144,21 +143,17 @@ def _large_mb_per_s(host: str) -> float:
 def _write_table(host: str) -> None:
     values = {name: pyarrow.compute.random(ROWS, initializer=ord(name)) for name in "abcd"}
     table = pyarrow.table({"id": range(ROWS), **values})
-    pyarrow.parquet.write_table(table, TABLE, filesystem=_files(host), row_group_size=ROWS // 32)
+    pyarrow.parquet.write_table(table, TABLE, filesystem=caches.files(host), row_group_size=ROWS // 32)
 
 
 def _query_ms(host: str) -> float:
     """Return the duration of a Parquet query that reads one of five columns from a quarter of the row groups."""
     began_s = time.perf_counter()
-    found = pyarrow.parquet.read_table(TABLE, filesystem=_files(host), columns=["c"], filters=[("id", "<", ROWS // 4)])
+    found = pyarrow.parquet.read_table(
+        TABLE, filesystem=caches.files(host), columns=["c"], filters=[("id", "<", ROWS // 4)]
+    )
     assert len(found) == ROWS // 4
     return 1000 * (time.perf_counter() - began_s)
-
-
-def _files(host: str) -> pyarrow.fs.S3FileSystem:
-    return pyarrow.fs.S3FileSystem(
-        access_key=KEY_ID, secret_key=SECRET, region=REGION, endpoint_override=f"http://{host}"
-    )
 
 
 def _targets(folder: str, size_bytes: int) -> list[str]:
