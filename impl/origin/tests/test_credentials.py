@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from botocore.credentials import RefreshableCredentials
 
-from impl.origin.client.credentials import MachineCredentials
+from impl.origin.client.credentials import TIMEOUT_S, MachineCredentials
 from impl.origin.client.http import HttpTransport
 from impl.origin.client.transport import TransportError
 
@@ -22,12 +22,14 @@ class Provider:
         self.now = datetime.now(UTC)
         self.lifetime = timedelta(minutes=9)
         self.error: Exception | None = None
-        self.responds = threading.Event()
+        self.hangs, self.responds = threading.Event(), threading.Event()
         self.responds.set()
 
     def get_credentials(self) -> RefreshableCredentials:
         self.searches += 1
-        self.responds.wait()
+        if not (responds := self.responds).is_set():
+            self.hangs.set()
+            responds.wait()
         if self.error:
             raise self.error
         name, expiry = str(self.searches), self.now + self.lifetime
@@ -38,26 +40,36 @@ class Provider:
 @pytest.fixture
 def provider(monkeypatch: pytest.MonkeyPatch) -> Iterator[Provider]:
     monkeypatch.setattr("botocore.session.Session", lambda: provider)
-    for name, value in {"CHECK_EVERY_S": 0, "RENEW_EVERY_S": 0, "PROMPT_S": 0.01, "TIMEOUT_S": 0.3}.items():
+    for name, value in {"CHECK_EVERY_S": 0, "RENEW_EVERY_S": 0, "PROMPT_S": 30}.items():
         monkeypatch.setattr(f"impl.origin.client.credentials.{name}", value)
     yield (provider := Provider())
     provider.responds.set()
 
 
-def test_a_valid_key_is_used_while_one_renewal_hangs_and_an_expired_one_is_not(provider: Provider) -> None:
+def test_a_valid_key_is_used_while_one_renewal_hangs_and_an_expired_one_is_not(
+    provider: Provider, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def scenario() -> None:
-        credentials = MachineCredentials()
+        credentials, loop = MachineCredentials(), asyncio.get_running_loop()
+        real_time = loop.time
+
+        def set_clock_ahead(time_s: float) -> None:
+            monkeypatch.setattr(loop, "time", lambda: real_time() + time_s)
+
         first = await credentials.key()
+        monkeypatch.setattr("impl.origin.client.credentials.PROMPT_S", 0)
         hung = provider.responds
         hung.clear()
         assert set(await asyncio.gather(*(credentials.key() for _ in range(100)))) == {first}
         provider.now += timedelta(minutes=10)
+        set_clock_ahead(TIMEOUT_S)
         with pytest.raises(TransportError, match="has not answered"):
             await credentials.key()
+        await asyncio.to_thread(provider.hangs.wait)
         assert provider.searches == 2
         provider.responds = threading.Event()
         provider.responds.set()
-        await asyncio.sleep(0.3)
+        set_clock_ahead(2 * TIMEOUT_S)
         assert await credentials.key() not in (first, None)
         hung.set()
 
@@ -92,6 +104,7 @@ def test_a_renewed_file_is_read_again_once_it_is_complete(
     for name in ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"):
         monkeypatch.setenv(name, str(tmp_path / name))
     monkeypatch.setattr("impl.origin.client.credentials.CHECK_EVERY_S", 0)
+    monkeypatch.setattr("impl.origin.client.credentials.PROMPT_S", 30)
     transport = HttpTransport()
 
     def key_after(text: str) -> str | None:

@@ -11,10 +11,14 @@ from impl.origin.bucket.tests.rig import Clock
 from impl.tracing.tracer import NoTrace
 
 
-@pytest.mark.parametrize("status", [400, 403])
-def test_only_a_denied_read_of_the_fence_names_the_permissions(monkeypatch: pytest.MonkeyPatch, status: int) -> None:
+@pytest.mark.parametrize(
+    ("status", "code"), [(400, "InvalidRequest"), (403, "AccessDenied"), (403, "InvalidAccessKeyId")]
+)
+def test_only_a_denied_read_of_the_fence_names_the_permissions(
+    monkeypatch: pytest.MonkeyPatch, status: int, code: str
+) -> None:
     error = OriginRefused("refused")
-    error.reply = Mock(status=status)
+    error.reply = Mock(status=status, code=code)
     bucket = Mock(get=AsyncMock(side_effect=error))
     inspection = fence.Inspection(Mock(counter=AsyncMock(return_value=0)), "key", lambda: 10, lambda: True, "n1")
     unread = fence.OriginFence(bucket, "", AsyncMock(), Clock(), lease_s=1, inspection=inspection, tracer=NoTrace())
@@ -22,4 +26,4 @@ def test_only_a_denied_read_of_the_fence_names_the_permissions(monkeypatch: pyte
     with pytest.raises(OriginUnusable):
         asyncio.run(unread.await_inspection())
     for text in (unread.read_failure, log.warning.call_args.kwargs["reason"]):
-        assert ("s3:GetObject" in text) == ("s3:ListBucket" in text) == (status == 403)
+        assert ("s3:GetObject" in text) == ("s3:ListBucket" in text) == (code == "AccessDenied")
