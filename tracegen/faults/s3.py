@@ -158,7 +158,7 @@ OF_RESPONSES: Final = {
     "partial_delete": ("partial-delete",),
 }
 ON_ROUTES: Final = OF_CONNECTIONS | OF_RESPONSES
-"""The rows among which a request is dealt one, by the name of the share in `RouteFaults` that hits it."""
+"""The rows from which one is drawn for a request, by the name of the share in `RouteFaults` that hits it."""
 AS_NEMESES: Final = {
     "hold": "origin_slow",
     "lasting-reset": "origin_down",
