@@ -56,6 +56,8 @@ CANDIDATES: Final = {
     "cluster:glitches": 3,
     "cluster:rolling": 3,
     "cluster:lookups": 3,
+    "cluster:uplink": 3,
+    "cluster:s3-errors": 3,
     "cluster:cache": 6,
     "volumes": 3,
     "log-tier": 4,
