@@ -60,6 +60,7 @@ def play(home: Path, profile: Sequence[Rule], script: Callable[[Photos], Awaitab
         store = ProviderStore(profile, execute, asyncio.get_running_loop().time)
         site.cluster.transports["n1"].serve = serve
         site.origin.hold([ExistingObject(PREFIX + "log", COMPRESSED, "text/plain", {"content-encoding": "gzip"})])
+        await site.operator.reconfigure({"recovery": {"enabled": True}})  # This adds the fence and the checkpoint.
         await site.operator.attach("photos", **location(PREFIX), **settings)
         await site.operator.await_transfer("photos")
         await script(Photos(site, store))
@@ -71,7 +72,8 @@ def crc32(body: bytes) -> dict[str, str]:
     return {"x-amz-checksum-crc32": base64.b64encode(zlib.crc32(body).to_bytes(4)).decode()}
 
 
-@pytest.mark.parametrize("mode", ["shared", "write_back", pytest.param("write_through", marks=pytest.mark.gate)])
+@pytest.mark.gate
+@pytest.mark.parametrize("mode", ["shared", "write_back", "write_through"])
 @pytest.mark.parametrize("provider", PROFILES)
 def test_objects_are_written_replaced_read_listed_and_deleted(provider: str, mode: str, tmp_path: Path) -> None:
     metadata = {f"x-amz-meta-field{number:02}": "v" * 50 for number in range(28)}
@@ -125,6 +127,22 @@ def test_an_object_that_the_origin_has_archived_is_reported_as_such_until_it_is_
         assert (await photos.must(200, "GET", "old")).body == body
 
     play(tmp_path, PROFILES["aws"], script, mode="write_through")
+
+
+def test_a_site_is_recovered_from_a_store_that_needs_etags_without_quotes(tmp_path: Path) -> None:
+    async def script(photos: Photos) -> None:
+        site, place = photos.site, location(PREFIX)
+        await photos.must(200, "PUT", "a", b"old")
+        await site.operator.call("admin:SaveCheckpoint")
+        await site.deployment.lose_site()
+        site.operator.configure({"site": {"endpoint": place["endpoint_url"]}})
+        await site.operator.recover_site(place["url"])
+        await site.operator.await_health("n1")
+        assert (await photos.must(200, "GET", "a")).body == b"old"
+        await photos.must(200, "PUT", "a", b"new")
+        assert (await photos.at_origin())["a"] == b"new"
+
+    play(tmp_path, PROFILES["ceph"], script, mode="write_through")
 
 
 @pytest.mark.parametrize("status", [301, 403, 404, 407])

@@ -116,6 +116,8 @@ class Takeover(JobGroup):
         async with self._source() as source:
             self.step = "verifying the saved state"
             identity = await self._begin(source)
+            tested = await self._saved_origin(source)
+        async with self._source(tested) as source:
             self.step = "fencing the lost site"
             fence = await self._take(source, identity)
             self.step = "restoring accounts, buckets, tables and volumes"
@@ -139,9 +141,11 @@ class Takeover(JobGroup):
         log.info("recovered", saved_ms=manifest.written_ms, complete_until_ms=manifest.complete_until_ms)
 
     @asynccontextmanager
-    async def _source(self) -> AsyncIterator[SiteStore]:
-        """Open the origin that holds the checkpoint, bypassing the check of its fence."""
+    async def _source(self, tested: Origin | None = None) -> AsyncIterator[SiteStore]:
+        """Open the origin that holds the checkpoint, bypassing the check of its fence.
 
+        `tested` is the lost site's record of that origin, which says in what form the store accepts conditions.
+        """
         context, origins, default = self._context, self._access.cache.origins, self._resolver.default
         if not (site := context.settings.site).url:
             assert default is not None, "the configuration has one of the two"
@@ -155,11 +159,20 @@ class Takeover(JobGroup):
             requester_pays=site.requester_pays,
         )
         location = with_url(location, site.url)
-        origin_bucket = origins.connector.open(Origin("", location), None)
+        bare, rejected = (tested.needs_bare_etags, tested.rejected_conditions) if tested else (False, ())
+        origin = Origin("", location, needs_bare_etags=bare, rejected_conditions=rejected)
+        origin_bucket = origins.connector.open(origin, None)
         try:
             yield SiteStore(origin_bucket, location.prefix)
         finally:
             await origin_bucket.close()
+
+    async def _saved_origin(self, source: SiteStore) -> Origin | None:
+        """Return the checkpoint's record of the origin that holds it, or None if that is AWS or the default origin."""
+        if not self._context.settings.site.endpoint:
+            return None
+        checkpoint = await read_checkpoint(source.origin_bucket, source.prefix, self._keys.keys)
+        return checkpoint.origins().get(checkpoint.manifest.home.bucket)
 
     async def _begin(self, source: SiteStore) -> SiteIdentity:
         """Return the new site's identity, creating it on the first call.
