@@ -9,6 +9,7 @@ SDKs give up when they have sent a request and then hear nothing for a minute. T
   that has asked for `100 Continue` gets that interim response again meanwhile (RFC 9110 section 15.2).
 """
 
+import math
 import re
 from typing import Final
 
@@ -19,14 +20,14 @@ XML_DECLARATION: Final = b'<?xml version="1.0" encoding="UTF-8"?>\n'
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 REPEATS_MAX: Final = 4
 """The number of times that `100 Continue` may be repeated. Go's HTTP client fails at the sixth interim response."""
-REPEAT_BYTES: Final = 512 * 1024
-"""The distance between the repeats, which are spread over the end of the body."""
+REPEAT_BYTES: Final = 768 * 1024
+"""The distance between the repeats, the last of which is due when the whole body has arrived."""
 _DECLARATION: Final = re.compile(rb"\A<\?xml [^>]*\?>\s*")
 
 
 def repeats_left(missing_bytes: int) -> int:
     """Return how many repeats of `100 Continue` must be kept for the part of a body that has not arrived yet."""
-    return min(missing_bytes // REPEAT_BYTES, REPEATS_MAX)
+    return min(math.ceil(missing_bytes / REPEAT_BYTES), REPEATS_MAX)
 
 
 def without_declaration(document: bytes) -> bytes:

@@ -134,13 +134,38 @@ class S3Api:
             headers += await self._cross_origin.headers(request)
         return Response(response.status, headers, response.body, response.length)
 
+    async def prepare_forwarding(self, request: Request) -> None:
+        """Apply what `handle` asks of the client's connection to a request that an HTTP worker passes on to its node.
+
+        The worker has the connection, so the node itself can neither throttle the body nor begin the response early.
+        """
+        if request.method not in ("PUT", "POST") or self._is_of_others(request):
+            return
+        headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in request.headers.items()}
+        with suppress(AmberioError):  # The node reports it.
+            about, arguments = self._target_of(request), query_arguments(request.query)
+            headers = moved_to_query(arguments) | headers
+            row = operation_of(request, about, headers, arguments)
+            await self._allow_early_response(request, row, headers)
+            if row.name in dispatch.STREAMED and isinstance(request.body, BodyStream):
+                bucket = await self._buckets.require(about.bucket or "")
+                if bucket.is_shared:
+                    request.body.throttle()
+
+    async def _allow_early_response(self, request: Request, row: S3Operation, headers: Mapping[str, str]) -> None:
+        if row.name in MAY_TAKE_LONG and STAMP_HEADER not in headers:  # Replication needs the headers of the result.
+            request.early_headers = (*self._ids(request), XML_TYPE, *await self._cross_origin.headers(request))
+
+    def _is_of_others(self, request: Request) -> bool:
+        is_other_path = not request.path.startswith("/") or request.path.startswith(OTHERS)
+        return is_other_path and not self._is_bucket(request.header(b"host") or "")
+
     def _ids(self, request: Request) -> HeaderPairs:
         return ("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id)
 
     def render_http_error(self, request: Request, error: AmberioError) -> Response:
         """Return the response to a request that the HTTP layer refused: XML for S3, and JSON for other APIs."""
-        is_of_others = not request.path.startswith("/") or request.path.startswith(OTHERS)
-        if is_of_others and not self._is_bucket(request.header(b"host") or ""):
+        if self._is_of_others(request):
             return error_response(error, request.request_id)
         return self.refusal(request, error)
 
@@ -175,10 +200,8 @@ class S3Api:
             headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
         request.operation = row.metric
-        if row.name in MAY_TAKE_LONG and STAMP_HEADER not in headers:  # Replication needs the headers of the result.
-            cors = await self._cross_origin.headers(request) if b"origin" in request.headers else ()
-            request.early_headers = (*self._ids(request), XML_TYPE, *cors)
         self._require_servable(row.name, None)
+        await self._allow_early_response(request, row, headers)
         if self._settings.domains or row.place[1] == control.LEVEL:
             request.resource = _as_path(about)
         if row.place == FORM:
@@ -203,7 +226,7 @@ class S3Api:
         charge = charged(call)
         is_shared = request.bucket is not None and request.bucket.is_shared and row.name in dispatch.HANDLERS
         if is_shared and row.name in dispatch.STREAMED and isinstance(request.body, BodyStream):
-            request.body.throttle()  # also in a worker that passes the request on
+            request.body.throttle()
         self._require_servable(row.name, call)
         if sequences.AT in given:
             await sequences.go_back(call, row.name, self._node)

@@ -13,6 +13,7 @@ import socket
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from math import ceil
 from typing import Any, Final, NoReturn, cast
 
@@ -184,9 +185,9 @@ class HttpWorker:
         # a span has the trace events of its request, which only the node knows
         own = middleware.around(s3.routes()) if settings.s3.enabled and not settings.opentelemetry.endpoint else ()
         others = Route(".*", dict.fromkeys(METHODS, Operation("forwarded", _in_node)))
-        return tuple(route.wrapped(self._or_forwarded) for route in (*own, others))
+        return tuple(route.wrapped(partial(self._or_forwarded, s3)) for route in (*own, others))
 
-    def _or_forwarded(self, operation: Operation) -> Operation:
+    def _or_forwarded(self, s3: S3Api, operation: Operation) -> Operation:
         async def handle(request: Request) -> Response:
             if self._counters[RELOADS] != self._configuration.version:
                 await self._reload()
@@ -199,6 +200,8 @@ class HttpWorker:
                 if remote.HAS_CHANGED.get():
                     log.exception("a worker has made a change, and cannot complete its request", path=request.path)
                     return self._render_error(request, OutcomeUnknown("an unexpected error after the change"))
+            with suppress(NodeNeeded):
+                await s3.prepare_forwarding(request)
             return await self._link.forward(request)
 
         return replace(operation, handle=handle)

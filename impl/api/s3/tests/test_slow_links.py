@@ -18,6 +18,7 @@ from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Declared
 from impl.base.s3_errors import BadDigest
 from impl.origin.client.requests import OriginRequest
+from impl.services.rules.bucket import Bucket
 
 CONTENT = Random(1).randbytes(2 * CHUNK_BYTES + 1000)
 
@@ -92,5 +93,27 @@ def test_only_copies_and_completions_may_begin_their_responses_early(
         headers = {b"x-amz-copy-source": f"{BUCKET}/source".encode()} if is_copy else {}
         await rig.api.handle(request := Request(method, f"{BUCKET}/key", query, headers, "r"))
         assert (("x-amz-request-id", "r") in (request.early_headers or ())) == may_begin_early
+
+    run(steps)
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_a_worker_throttles_a_part_that_it_passes_on_only_for_a_shared_bucket(
+    monkeypatch: pytest.MonkeyPatch, is_shared: bool
+) -> None:
+    async def steps(rig: S3Rig) -> None:
+        monkeypatch.setattr(Bucket, "is_shared", is_shared)
+        request = Request("PUT", f"{BUCKET}/key", "partNumber=1&uploadId=u", {}, "r")
+        request.body = body = arrived(CONTENT, len(CONTENT))
+        await rig.api.prepare_forwarding(request)
+        assert body.is_throttled == is_shared
+
+    run(steps)
+
+
+def test_a_worker_may_begin_the_response_to_a_completion_that_it_passes_on() -> None:
+    async def steps(rig: S3Rig) -> None:
+        await rig.api.prepare_forwarding(request := Request("POST", f"{BUCKET}/key", "uploadId=u", {}, "r"))
+        assert request.early_headers is not None
 
     run(steps)
