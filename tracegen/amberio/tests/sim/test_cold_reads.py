@@ -1,6 +1,7 @@
 """Cold reads over a limited link flow as they would without the cache. All times are simulated."""
 
 import asyncio
+import hashlib
 import random
 from collections.abc import Awaitable, Callable
 from itertools import pairwise
@@ -9,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from impl.origin.bucket.interface import ALWAYS, ObjectLabel
+from impl.origin.bucket.interface import ALWAYS, DIGEST_NAME, ObjectLabel
 from tracegen.amberio.cluster.client import admin
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
@@ -34,9 +35,11 @@ class TimedRequest(SimRequest):
         headers = [("range", f"bytes={span.start}-{span.stop - 1}")] if span else []
         super().__init__("GET", f"/data/{key}", headers, None, Transfer())
         self.times_s = [self._loop.time()]
+        self.received_bytes = 0
 
     def write(self, chunk: bytes) -> "asyncio.Future[None]":
         self.times_s.append(self._loop.time())
+        self.received_bytes += len(chunk)
         return super().write(chunk)
 
     def finish(self) -> None:
@@ -60,9 +63,10 @@ class Edge:
         self.bodies: dict[str, bytes] = {}
         self.link = SharedLink(1e9, 1e9)
 
-    def store(self, key: str, size_bytes: int) -> None:
+    def store(self, key: str, size_bytes: int, *, has_digest: bool = False) -> None:
         self.bodies[key] = body = random.Random(key).randbytes(size_bytes)
-        self.site.origin.fake_bucket.put_object(f"cloud/{key}", body, ObjectLabel("text/plain", {}), ALWAYS)
+        label = ObjectLabel("text/plain", {DIGEST_NAME: hashlib.sha256(body).hexdigest()} if has_digest else {})
+        self.site.origin.fake_bucket.put_object(f"cloud/{key}", body, label, ALWAYS)
 
     async def attach(self, mode: str, mbit: float, round_trip_s: float = 0.0) -> None:
         await self.site.operator.attach("data", "s3://simulated/cloud/", mode=mode, endpoint_url="https://simulated")
@@ -174,5 +178,34 @@ def test_warming_fills_a_slow_link_in_steps_that_are_shorter_than_its_transfers(
         began_s = asyncio.get_running_loop().time()
         await edge.warm("")
         assert asyncio.get_running_loop().time() - began_s < 10 * MIB / BYTES_PER_MBIT / 0.9
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("size_bytes", [MIB, 5 * MIB])
+def test_a_corrupt_body_that_streams_is_cut_off_and_not_cached(size_bytes: int, tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", size_bytes, has_digest=True)
+        edge.site.origin.flip_bit("cloud/a")
+        await edge.attach("write_back", 2)
+        request = edge.send("a")
+        assert await request.result == "cut" and 0 < request.received_bytes < size_bytes
+        edge.store("a", size_bytes, has_digest=True)
+        await edge.read("a", number=1)
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("mode", MODES)
+def test_a_body_that_is_replaced_while_it_streams_is_cut_off(mode: str, tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", 5 * MIB)
+        await edge.attach(mode, 2)
+        request = edge.send("a")
+        await asyncio.sleep(5)
+        edge.site.origin.fake_bucket.put_object("cloud/a", bytes(5 * MIB), ObjectLabel("text/plain", {}), ALWAYS)
+        assert await request.result == "cut" and 0 < request.received_bytes < 5 * MIB
 
     simulate(script, tmp_path)
