@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.origin.client.admission import CLIENTS_EXTRA, SMALL_BYTES, Transfer, TransferLimit
+from impl.origin.client.admission import CLIENTS_EXTRA, LIMIT_MAX, SMALL_BYTES, Transfer, TransferLimit
 
 MIB = 1024 * 1024
 WINDOW_BYTES = 3 * MIB
@@ -83,6 +83,12 @@ def test_background_transfers_fill_the_link_and_meet_their_deadline(
     link.use(200)
     assert link.use(300) >= 0.9
     assert max(link.times_s) < 150
+
+
+def test_downloads_of_clients_wait_only_when_the_most_are_running() -> None:
+    limit = TransferLimit(Mock(monotonic_s=lambda: 0.0), has_deadlines=False)
+    clients = [limit.enqueue(4 * MIB, is_background=False) for _ in range(LIMIT_MAX + 1)]
+    assert [each.admitted.is_set() for each in clients] == [True] * LIMIT_MAX + [False]
 
 
 @pytest.mark.parametrize(("before", "after"), [(1000, 2), (2, 1000), (200, 20)])
