@@ -259,7 +259,7 @@ def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(tmp_path: P
     body = bytes(16 * MIB)
     with (
         moto_server.running() as moto,  # The module's origin also counts the background requests of its cluster.
-        running(Nodes(tmp_path, 1, preset=ADMINISTERED, limits={"downloads_bytes_max": 8 * MIB})) as node,
+        running(Nodes(tmp_path, 1, preset=ADMINISTERED, limits={"downloads_bytes_max": 4 * MIB})) as node,
     ):
         bucket = attached(node, moto)
         client = bucket.clients[0]
@@ -268,7 +268,7 @@ def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(tmp_path: P
         client.head_object(Key="cold")
         with ThreadPoolExecutor() as pool, stalled(moto):
             cold = pool.submit(client.get, "cold")
-            wait_until(lambda: len(moto.seen) >= 3)
+            wait_until(lambda: any(request.startswith("GET") for request in moto.seen))
             assert client.get("warm") == body[:MIB]
         assert cold.result() == body and moto.sent_bytes == len(body)
 
