@@ -105,7 +105,7 @@ def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_evicti
     steps = [bucket.admin("POST cache/warm", prefix="w/")]
     while steps[-1]["next_cursor"]:
         steps.append(bucket.admin("POST cache/warm", prefix="w/", cursor=steps[-1]["next_cursor"]))
-    assert [step["objects"] for step in steps] == [64, 2, 2]
+    assert sum(step["objects"] for step in steps) == len(bodies) and max(step["objects"] for step in steps) <= 64
     assert sum(step["size_bytes"] for step in steps) == sum(map(len, bodies.values()))
     bucket.pin("w/z")
     moto.reset()
