@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Coroutine
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any, Final
 from unittest.mock import AsyncMock, Mock
@@ -136,6 +136,7 @@ def test_a_staged_part_that_fails_is_freed(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(Stager, "read", lambda *_: asyncio.sleep(0, bytes(BODY_BYTES)))
     stager = Stager(Mock(), Mock(), AsyncMock(), Mock(), Mock(), Mock())
     tier, parts = Mock(origin_bucket=Mock(upload_part=Transfer(fails=True))), equal_parts(BODY_BYTES, BODY_BYTES)
+    tier.sending, tier.monitor.link.uploads.limit = nullcontext, 1
     upload = StagedUpload(path="a/b", origin="o", generation=1, write="w", etag="e", sender="", parts=parts)
 
     async def stage() -> None:

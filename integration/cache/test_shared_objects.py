@@ -114,7 +114,7 @@ def test_a_response_never_mixes_two_versions(nodes: Nodes, moto: Moto) -> None:
     bucket, other = attached(nodes, moto), BODY[::-1]
     for key in ("start cached", "end cached"):
         bucket.origin.put(key, BODY)
-        bucket.clients[0].get(key, Range=f"bytes=0-{MIB}" if key == "start cached" else "bytes=-100")
+        bucket.clients[0].get(key, Range=f"bytes=0-{4 * MIB}" if key == "start cached" else "bytes=-100")
         bucket.origin.put(key, other)
     assert bucket.clients[1].get("end cached") == other
     with pytest.raises((http.client.IncompleteRead, ConnectionError)):

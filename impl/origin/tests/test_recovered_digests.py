@@ -36,7 +36,7 @@ async def read(parts: list[bytes], at_origin: bytes) -> bytes:
     )
     head = apply(_import_of(record, None), None).head
     assert head is not None
-    bodies = PagedBodies(Mock(), Mock(find=AsyncMock(return_value=Mock())), Mock(), Mock(), Mock(read=pages))
+    bodies = PagedBodies(Mock(), Mock(find=AsyncMock(return_value=Mock())), Mock(), Mock(), AsyncMock(read=pages))
     return b"".join([piece async for piece in bodies.read(version_path(record.path, 1), head, 0, len(at_origin))])
 
 
