@@ -145,7 +145,8 @@ def _progress(remaining_bytes: int, moved: Sequence[Moved]) -> Progress:
     if not rate:
         return Progress(remaining_bytes, 0, None, f"{size(remaining_bytes)} remaining, but nothing is moving")
     time_s = -(-remaining_bytes // rate)
-    return Progress(remaining_bytes, rate, time_s, f"{size(remaining_bytes)} at {size(rate)}/s, {_about(time_s)} left")
+    summary = f"{size(remaining_bytes)} remaining at {size(rate)}/s, {_about(time_s)} left"
+    return Progress(remaining_bytes, rate, time_s, summary)
 
 
 def _about(time_s: int) -> str:

@@ -33,8 +33,10 @@ WINDOW_BYTES_MIN: Final = 64 * 1024
 BEST_KEPT_S: Final = 600.0
 """The age at which the best times may be forgotten. Sooner, nodes would take each other's load for a slower link."""
 CLIENTS_EXTRA: Final = 3
-"""The number of transfers that clients may run beyond the window, so that one that hangs does not stop them all."""
+"""The number of transfers that clients may run beside the first on any link, so that none stops all others."""
 STALLED_S: Final = 10.0
+IDLE_S: Final = 5.0
+"""The time without any progress after which background transfers lose their place in the window, though they go on."""
 
 _PROGRESS: Final[ContextVar[Callable[[], None] | None]] = ContextVar("progress", default=None)
 
@@ -58,6 +60,15 @@ class Transfer:
         self.admitted = asyncio.Event()
         self._limit = limit
 
+    async def wait(self) -> None:
+        """Wait until the transfer is admitted."""
+        while not self.admitted.is_set():
+            try:
+                async with asyncio.timeout(IDLE_S):
+                    await self.admitted.wait()
+            except TimeoutError:
+                self._limit.pass_stalled()
+
     def promote(self) -> None:
         """Treat the transfer as a client's from now on, because a client has begun to wait for it."""
         self._limit.promote(self)
@@ -70,9 +81,9 @@ class Transfer:
 class TransferLimit:
     """The queue of a node's transfers to an origin, or from it, and the adaptive limit on how many of them run.
 
-    Clients' transfers go first, and never wait for those in the background. They wait for each other only if
-    `has_deadlines` is true, or if LIMIT_MAX of them run. A background transfer starts only if the window has room for
-    it beside the transfers of both kinds, or if no other runs in the background, so that it cannot starve.
+    Clients' transfers go first, and never wait for those in the background. They wait for each other only if LIMIT_MAX
+    of them run, or if `has_deadlines` is true and they would take too long together. A background transfer starts only
+    if the window has room for it beside those of both kinds, or if no other runs in the background.
 
     Only bulk transfers need to ask for admission, but every transfer should report its time to `measured`.
     """
@@ -88,7 +99,9 @@ class TransferLimit:
         self._running: dict[Transfer, None] = {}
         self._best: dict[int, tuple[int, float]] = {}
         """The size and the time of the fastest transfer, for each power of two."""
-        self._best_since_s = self._moved_s = -math.inf
+        self._seen_alone: set[int] = set()
+        """The keys of `_best` for which a transfer has run alone. Any other best time may be that of a crowded link."""
+        self._best_since_s = self._moved_s = self._crowded_s = self._started_s = -math.inf
         self._bytes_per_s = math.inf
 
     @property
@@ -111,7 +124,7 @@ class TransferLimit:
         return size_bytes / self._bytes_per_s
 
     def enqueue(self, size_bytes: int, *, is_background: bool) -> Transfer:
-        """Queue a transfer, which may begin once its event `admitted` is set. The caller must `end` it."""
+        """Queue a transfer, which may begin once its `wait` has returned. The caller must `end` it."""
         transfer = Transfer(self, size_bytes, is_background=is_background)
         if not is_background and size_bytes <= SMALL_BYTES:
             transfer.admitted.set()
@@ -125,7 +138,7 @@ class TransferLimit:
         """Wait until a transfer may begin, and count it as running within the block."""
         transfer = self.enqueue(size_bytes, is_background=is_background)
         try:
-            await transfer.admitted.wait()
+            await transfer.wait()
             yield
         finally:
             transfer.end()
@@ -142,10 +155,18 @@ class TransferLimit:
         """Forget a transfer, and admit those that can take its place."""
         queue = self._background if transfer.is_background else self._of_clients
         if transfer in self._running:
+            if self._is_crowded:
+                self._crowded_s = self._clock.monotonic_s()
             del self._running[transfer]
         elif transfer in queue:
             queue.remove(transfer)
         self._admit()
+
+    def pass_stalled(self) -> None:
+        """Admit further transfers if the link is idle, because those that run get no response."""
+        if self._clock.monotonic_s() - max(self._moved_s, self._started_s) >= IDLE_S:
+            self._running = {each: None for each in self._running if not each.is_background}
+            self._admit()
 
     def moved(self) -> None:
         """Record that a piece of a body has crossed the link, and report that to `watching_progress`."""
@@ -162,6 +183,9 @@ class TransferLimit:
             self._bytes_per_s = size_bytes / took_s
         if self._window_bytes == WINDOW_BYTES_MIN and now_s - self._best_since_s > BEST_KEPT_S:
             self._best, self._best_since_s = {}, now_s  # The node can do no better, so the link may be slower now.
+            self._seen_alone.clear()
+        if not self._is_crowded and now_s - took_s >= self._crowded_s - NOISE_S:
+            self._seen_alone.update(size_bytes.bit_length() + step for step in (-1, 0, 1))
         best = self._best.setdefault(size_bytes.bit_length(), (size_bytes, took_s))
         if took_s / size_bytes < best[1] / best[0]:
             self._best[size_bytes.bit_length()] = size_bytes, took_s
@@ -169,11 +193,15 @@ class TransferLimit:
         slowdown = (took_s - NOISE_S) / ideal_s
         if slowdown > SHRINK_ABOVE or took_s > LONG_S:
             self._window_bytes = max(self._window_bytes - size_bytes // 2, WINDOW_BYTES_MIN)
-        elif slowdown < GROW_BELOW:  # A window that is not used says nothing about the link.
-            used_bytes = _size_of(self._running)
+        elif slowdown < GROW_BELOW and size_bytes.bit_length() in self._seen_alone:
+            used_bytes = _size_of(self._running)  # A window that is not used says nothing about the link.
             wider_bytes = max(self._window_bytes, used_bytes) + size_bytes
             self._window_bytes = max(self._window_bytes, min(wider_bytes, 2 * used_bytes))
             self._admit()
+
+    @property
+    def _is_crowded(self) -> bool:
+        return len(self._running) > 1 and _size_of(self._running) > WINDOW_BYTES_MIN
 
     def _admit(self) -> None:
         while self._of_clients and self._admits_client(self._of_clients[0]):
@@ -183,18 +211,16 @@ class TransferLimit:
 
     def _admits_client(self, transfer: Transfer) -> bool:
         others = [each for each in self._running if not each.is_background]
-        if not self._has_deadlines:
-            return len(others) < LIMIT_MAX  # Each holds its bytes in memory.
-        return len(others) <= CLIENTS_EXTRA or self._fits(transfer, others[CLIENTS_EXTRA:])
+        ends_in_time = len(others) <= CLIENTS_EXTRA or 0 < self.expected_s(_size_of([*others, transfer])) <= 2 * LONG_S
+        return len(others) < LIMIT_MAX and (ends_in_time or not self._has_deadlines)  # Each holds its bytes in memory.
 
     def _admits_background(self, transfer: Transfer) -> bool:
-        return not any(each.is_background for each in self._running) or self._fits(transfer, self._running)
-
-    def _fits(self, transfer: Transfer, beside: Collection[Transfer]) -> bool:
-        return len(beside) < LIMIT_MAX and _size_of(beside) + transfer.size_bytes <= self._window_bytes
+        has_room = _size_of([*self._running, transfer]) <= self._window_bytes and len(self._running) < LIMIT_MAX
+        return has_room or not any(each.is_background for each in self._running)
 
     def _start(self, transfer: Transfer) -> None:
         self._running[transfer] = None
+        self._started_s = self._clock.monotonic_s()
         self._usual_bytes += (max(transfer.size_bytes, 1) - self._usual_bytes) / 4
         transfer.admitted.set()
 

@@ -62,6 +62,8 @@ from impl.protocol.tiering import (
 from impl.protocol.versions import ENTRY, has_history
 from impl.storage.steps import Committed
 
+RECENT_S: Final = 2.0
+"""The age up to which a head is sent without a look at whether it has been replaced."""
 PROBES_MAX: Final = 8
 """The maximum number of times that one shipment probes the origin while others write there concurrently."""
 HEAD_AGE_S_MAX: Final = 1.0
@@ -301,7 +303,7 @@ class Shipper:
     async def _ship_once(
         self, path: str, known: ChosenHead | None, may_send: bool, may_delete: bool
     ) -> ShipResult | None:
-        is_in_doubt, prepared, link, altered = False, 0, "", 0
+        is_in_doubt, has_waited, prepared, link, altered = False, False, 0, "", 0
         upload: StagedUpload | None = None
         for _ in range(PROBES_MAX):
             if known is None or self._is_stale(known) or self._left_s(known.began_s) <= 0:  # as after a slow lookup
@@ -347,10 +349,13 @@ class Shipper:
                 # keep the head while it has time left: a path that is written often would never be shipped otherwise
                 known = read if self._left_s(read.began_s) > self._settings.request_lifetime_s / 4 else None
                 continue
+            # A path waits in line only once, and never while a write-through may be waiting for its turn.
+            is_urgent = has_waited or tier.mode_of(path) == "write_through"
             try:
-                async with tier.sending(0 if upload else _put_bytes(path, probed.head)):
-                    if fresh := await self._still_due(path, probed):
+                async with tier.sending(0 if upload else _put_bytes(path, probed.head), is_urgent=is_urgent):
+                    if fresh := await self._still_due(path, probed, may_be_replaced=is_urgent or upload is not None):
                         return await self._send(tier, path, fresh, upload, link)
+                has_waited = True
             except UploadLost:
                 upload = None
             except ObjectAltered as error:
@@ -366,12 +371,17 @@ class Shipper:
                 is_in_doubt = True
         raise OriginUnavailable(f"{path!r} keeps changing in the origin; try again")
 
-    async def _still_due(self, path: str, probed: ProbeResult) -> ProbeResult | None:
+    async def _still_due(self, path: str, probed: ProbeResult, *, may_be_replaced: bool) -> ProbeResult | None:
         """Return a probe that is recent enough to send its head now, or None if the shipment must begin again.
 
-        A shipment may have waited long for the link. The wait must not use up its deadline.
+        A shipment may have waited long for the link. The wait must not use up its deadline. Unless `may_be_replaced` is
+        true, the link is not spent on a head that was overwritten or deleted meanwhile.
         """
         if self._left_s(probed.began_s) > self._settings.request_lifetime_s / 4:
+            if not may_be_replaced and self._clock.monotonic_s() - probed.began_s > RECENT_S:
+                with contextlib.suppress(AmberioError):  # This node's own copy is only a hint.
+                    if (await self._registers.read(path)).generation > probed.head.generation:
+                        return None
             return probed
         known = await self._known(path)
         again = await self._probe(path, known, known.head) if known.head == probed.head and known.head else None

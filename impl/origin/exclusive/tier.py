@@ -97,14 +97,15 @@ class OriginTier:
         """The reason why nothing can be shipped to the origin, or None if no problem is known."""
         return self.fence.refusal or self.fence.read_failure or self.monitor.link.traffic.trouble
 
-    def sending(self, size_bytes: int) -> AbstractAsyncContextManager[None]:
+    def sending(self, size_bytes: int, *, is_urgent: bool = False) -> AbstractAsyncContextManager[None]:
         """Return a context that waits until the link has room for an upload, and within which to send it.
 
-        Do not nest such contexts, or wait within one for another task that needs one.
+        An urgent upload counts as a client's. Do not nest such contexts, or wait within one for another task
+        that needs one.
         """
         if self.is_directory or not size_bytes:
             return nullcontext()
-        return self.monitor.link.uploads.admitted(size_bytes, is_background=not is_for_client())
+        return self.monitor.link.uploads.admitted(size_bytes, is_background=not (is_urgent or is_for_client()))
 
     def list_lifetime_s(self, settings: ShippingSettings) -> float:
         """Return the seconds for which a node must keep an object's register after it has shipped the object here.

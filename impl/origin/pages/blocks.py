@@ -306,7 +306,7 @@ class Blocks:
             if pieces is None and self._store.is_pinned(body.origin_id, body.key):
                 await ask_other_nodes(asks_all=True)
             if pieces is None and lacking:
-                await fetch.transfer.admitted.wait()
+                await fetch.transfer.wait()
             try:
                 await self._download(fetch, pieces, lambda page: receive(page, EXCHANGE.get()))
                 failure = None

@@ -1,12 +1,14 @@
 """Background transfers fill a link of any speed without crowding it, and clients go first. Time is computed."""
 
+import asyncio
 import random
 from dataclasses import dataclass, field
 from unittest.mock import Mock
 
 import pytest
 
-from impl.origin.client.admission import CLIENTS_EXTRA, LIMIT_MAX, SMALL_BYTES, Transfer, TransferLimit
+from impl.origin.client.admission import CLIENTS_EXTRA, IDLE_S, LIMIT_MAX, SMALL_BYTES, Transfer, TransferLimit
+from impl.tests.waiting import LoopClock, run_in_idle_time
 
 MIB = 1024 * 1024
 WINDOW_BYTES = 3 * MIB
@@ -38,7 +40,7 @@ class Link:
 
     def add_nodes(self, count: int) -> "Link":
         for _ in range(count):
-            self._enqueue(TransferLimit(Mock(monotonic_s=lambda: self.now_s)))
+            self.enqueue(TransferLimit(Mock(monotonic_s=lambda: self.now_s)))
         return self
 
     def use(self, transfers: int) -> float:
@@ -48,14 +50,14 @@ class Link:
             self._step()
         return self.carried_bytes / (self.now_s - began_s) / self.bytes_per_s
 
-    def _enqueue(self, limit: TransferLimit) -> None:
+    def enqueue(self, limit: TransferLimit) -> None:
         self.waiting[limit] = limit.enqueue(self.draws.choice(self.sizes), is_background=True)
 
     def _step(self) -> None:
         for limit in self.waiting:
             while (transfer := self.waiting[limit]).admitted.is_set():
                 self.flows.append(Flow(limit, transfer, self.now_s, transfer.size_bytes))
-                self._enqueue(limit)
+                self.enqueue(limit)
         sending = [flow for flow in self.flows if flow.left_bytes]
         rate = min(self.bytes_per_s / max(len(sending), 1), WINDOW_BYTES / self.round_trip_s)
         step_s = min(flow.left_bytes / rate if flow.left_bytes else flow.ends_s - self.now_s for flow in self.flows)
@@ -99,6 +101,31 @@ def test_the_limit_follows_a_link_whose_speed_changes(before: int, after: int) -
     link.use(200)
     assert link.use(200) >= 0.9
     assert max(link.times_s) < 150
+
+
+def test_the_parallel_transfers_of_a_client_do_not_make_a_full_link_look_empty() -> None:
+    link = Link(6 * 125_000, 0.03, (4 * MIB,))
+    limit = TransferLimit(Mock(monotonic_s=lambda: link.now_s), has_deadlines=False)
+    link.flows += (Flow(limit, limit.enqueue(4 * MIB, is_background=False), 0, 4 * MIB) for _ in range(5))
+    link.use(5)
+    link.enqueue(limit)
+    assert link.use(30) >= 0.9
+    assert max(link.times_s) < 3.5 * 4 * MIB / link.bytes_per_s
+
+
+@pytest.mark.parametrize("is_moving", [False, True])
+def test_only_a_transfer_that_gets_no_response_is_passed(is_moving: bool) -> None:
+    async def scenario() -> None:
+        limit = TransferLimit(LoopClock())
+        limit.enqueue(8 * MIB, is_background=True)
+        waiting = asyncio.create_task(limit.enqueue(MIB, is_background=True).wait())
+        for _ in range(3 * int(IDLE_S)):
+            if is_moving:
+                limit.moved()
+            await asyncio.sleep(1)
+        assert waiting.done() != is_moving
+
+    run_in_idle_time(scenario())
 
 
 def test_a_client_never_waits_for_the_background_and_can_promote_what_it_needs() -> None:

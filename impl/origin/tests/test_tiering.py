@@ -137,6 +137,7 @@ async def written_through(shipper: Mock, refusals: Any = None, *, is_link_busy: 
     absent: Any = SimpleNamespace()
     tiering = tiering_over(absent, absent)
     tiering._shipper = shipper
-    tiering.resolver.latest = lambda path: Mock(monitor=Mock(link=Mock(uploads=Mock(is_sending_bulk=is_link_busy))))
+    tier = Mock(monitor=Mock(link=Mock(uploads=Mock(is_sending_bulk=is_link_busy))))
+    vars(tiering.resolver)["latest"] = lambda path: tier
     tiering.refusals = refusals
     await tiering.through("b/k", CHANGE, Chosen(Result(HEAD, "applied", None), "applied", None, 2, NO_BALLOT, ""), 0.0)
