@@ -170,6 +170,7 @@ def test_the_lag_of_write_back_is_shown_and_flushed(console: Console, nodes: Nod
     moto.trouble = lambda request: "fail" if request["REQUEST_METHOD"] == "PUT" else None
     bucket.clients[0].put("k", b"dirty")
     console.sees("behind")
+    console.sees("B remaining")
     console.inspect("cache-write-back")
     moto.reset()
     console.submit("Flush")
