@@ -10,9 +10,10 @@ import re
 import sys
 import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 from subprocess import SubprocessError
 from typing import Final
@@ -55,8 +56,8 @@ def main(mbits: str = "2,20,200", jobs: str = "", columns: str = "", seconds: fl
     measure = partial(_measure, _selected(jobs, JOBS), names, seconds)
     _install()
     slow = [each for each in links if each <= SLOW_MBITS_MAX]
-    with ThreadPoolExecutor() as threads:
-        table = dict(zip(slow, threads.map(measure, slow), strict=True))
+    with ProcessPoolExecutor(len(links), get_context("spawn")) as pool:  # Threads would share PyArrow's pool for I/O.
+        table = dict(zip(slow, pool.map(measure, slow), strict=True))
     table |= {each: measure(each) for each in links if each not in slow}
     print(f"{1000 * link.ROUND_TRIP_S:g} ms round trip. In brackets: the speed as a multiple of direct access, and of")
     print("rclone's if that was measured. Above 1 is faster.\n")
