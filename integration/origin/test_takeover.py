@@ -92,7 +92,7 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     origins.open().guarded.return_value = of.origin_bucket
     resolver = Resolver(context, origins, registers.head, Mock(), lambda _: False, default_was_there=True)
     importer = Importer(context, resolver, registers, registers, Mock())
-    lookup = Lookup(context, resolver, registers, registers, Mock(), importer, KnownKeys(Mock(), Mock()))
+    lookup = Lookup(context, resolver, registers, registers, Mock(), importer, KnownKeys(Mock()))
     overlay = Overlay(context, resolver, lookup, registers)
     paths, after = list[str](), None
     while page := await overlay.page("", 7, after, False, False, False):
