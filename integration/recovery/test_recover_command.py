@@ -94,8 +94,8 @@ def test_a_killed_recovery_stays_closed_until_it_is_finished(old: Attached, moto
     def is_taken(environ: dict[str, Any]) -> bool:
         return "manifest" in environ["PATH_INFO"] and any(line.startswith("PUT") for line in moto.seen_of_site)
 
-    def is_restoring() -> bool:
-        return status_of(new, "/_health") == 200 and b"restoring" in new.ask("n1", "GET", secret).body
+    def is_rereading() -> bool:
+        return status_of(new, "/_health") == 200 and b"verifying the saved" in new.ask("n1", "GET", secret).body
 
     old.nodes.close()
     moto.reset()
@@ -107,7 +107,7 @@ def test_a_killed_recovery_stays_closed_until_it_is_finished(old: Attached, moto
         new.close()
         new.is_plain = True
         launch(new)
-        wait_until(is_restoring)
+        wait_until(is_rereading)
         for target in (secret, "/", "/_ready", "/_/api/v1/blobs", "/_admin/v1/cluster", "/iceberg/v1/config"):
             assert new.request(f"GET {target}").status == 503
         new.close()
