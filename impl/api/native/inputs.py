@@ -54,7 +54,7 @@ def on_object(start: str, action: str, parse: Callable[[str], str] = arguments.o
     def right(request: Request) -> Right | None:
         bucket, _, key = parse(request.path.removeprefix(start)).partition("/")
         named = arguments.query_arguments(request.query).get("version") if request.query else None
-        version = arguments.version_id(named)
+        version = None if request.method == "PUT" else arguments.version_id(named)  # A PUT's is a new number.
         actions = [action_on(action, version)]
         if request.method == "PUT" and not _REVEALING.isdisjoint(request.headers):
             actions.append("s3:GetObject")
