@@ -59,6 +59,7 @@ class S3Proxy:
         self.address = ("", 0)
         self.connections: set[Connection] = set()
         self.handlers: set[asyncio.Task[None]] = set()
+        self.is_closed = False
         self._server: asyncio.Server | None = None
 
     async def open(self, host: str = HOST, tls: ssl.SSLContext | None = None) -> None:
@@ -67,7 +68,8 @@ class S3Proxy:
         self.address = self._server.sockets[0].getsockname()[:2]
 
     def close(self) -> None:
-        """Stop listening, and reset all connections. The handlers go on."""
+        """Stop listening, and reset all connections. The handlers go on, but no further one starts."""
+        self.is_closed = True
         if self._server is not None:
             self._server.close()
         for connection in tuple(self.connections):
@@ -168,7 +170,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._proxy.connections.add(self)
-        if not self._proxy.admits():
+        if self._proxy.is_closed or not self._proxy.admits():  # It may have been accepted just before the closing.
             self.reset()
 
     def connection_lost(self, exc: Exception | None) -> None:

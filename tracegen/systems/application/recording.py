@@ -70,10 +70,9 @@ class BucketRecorder:
 
     async def drain(self) -> None:
         """Close all ports, and wait until the requests that have arrived are handled."""
-        proxies, self._proxies = self._proxies, []
-        for proxy in proxies:
+        for proxy in self._proxies:
             proxy.close()
-        if handlers := [handler for proxy in proxies for handler in proxy.handlers]:
+        if handlers := [handler for proxy in self._proxies for handler in proxy.handlers]:
             await asyncio.wait(handlers)
 
     def record(self, event: Event) -> None:

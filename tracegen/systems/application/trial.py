@@ -181,7 +181,7 @@ class TrialRunner:
                 await execution.after_faults()
         finally:
             self._executions.remove(execution)
-            await execution.end_clients()
+            await _uninterrupted(execution.end_clients())
             execution.collect_files()
         trial = execution.trial
         trial.total_us, trial.store_us = self.clock.now_us() - start_us, execution.bucket_recorder.store_us
