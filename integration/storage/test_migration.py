@@ -15,7 +15,7 @@ from impl.storage.layout import AGREED_SETTINGS, DISK_TABLE, NEEDS_ORIGIN, SLOTS
 from impl.storage.sqlite import convert, database, migrate
 from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_row, old_rows
 from impl.storage.tests.rig import view_of
-from integration.support.cluster import Nodes, running, wait_until
+from integration.support.cluster import Nodes, running
 from tracegen.amberio.cluster.sim.vfs import SimDisk
 
 pytestmark = pytest.mark.gate
@@ -79,7 +79,7 @@ def test_an_evicted_body_is_read_from_the_archive_after_a_conversion(tmp_path: P
 
         nodes.more = {"archive": archive | {"mode": mode}}
         nodes.start()
-        wait_until(lambda: nodes.get("n1", "evicted").body == LARGE, "the body is not read from the archive")
+        assert nodes.get("n1", "evicted").body == LARGE
         assert (disk / NEEDS_ORIGIN).read_bytes().startswith(b"Some bodies of this node may be in archive-")
 
 

@@ -8,6 +8,8 @@ without an origin passes through this store unchanged.
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from impl.base.errors import ChecksumMismatch, NotReady
 from impl.base.model import Applied, Head, Stored, is_version, object_of, present, replicated
 from impl.node.context import NodeContext
@@ -21,6 +23,7 @@ from impl.origin.exclusive.tiering import Tiering
 from impl.protocol.change import resolved
 from impl.protocol.messages import LEASED
 from impl.protocol.operations import Amend, Condition, Write
+from impl.storage.early import UNASSIGNED
 
 BeforeResponse = Callable[[str, Head], Awaitable[None]]
 """A function that waits until a write may be acknowledged, given its path and new head. Raises OutcomeUnknown."""
@@ -41,6 +44,7 @@ class OriginStore:
         self._reader = registers.requests.reader
         self._before_response = before_response
         self.tiering = tiering
+        self._has_unassigned = any(disk.state.number(UNASSIGNED) for disk in context.store.disks.serving)
 
         self.admit_write = tiering.check_free_space
         self.store_body = registers.store_body
@@ -73,6 +77,8 @@ class OriginStore:
             return await self.tiering.lookup.head(path)
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
+        if self._has_unassigned and not head.origin and (default := self.tiering.resolver.default):
+            head = replace(head, origin=default.id)  # The job in on_demand.py may not have reached this head yet.
         if not (head.origin or head.is_imported):
             return self._registers.body(path, head, start, end)
         return unless_replaced(path, head, self.tiering.bodies.read(path, head, start, end), self._reader.head)
