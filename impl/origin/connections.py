@@ -34,6 +34,7 @@ from impl.origin.definition import (
     origin_of,
 )
 from impl.origin.environment import OriginEnvironment
+from impl.origin.turns import Turns
 
 PROBE_S: Final = 5.0
 
@@ -62,6 +63,7 @@ class Origins(Job):
         self._unseal = unseal
         self._directories = context.directories
         self.links: dict[str, OriginLink] = {}
+        self.turns = Turns(context)
         self.event_queues: dict[str, str] = {}
         """The URL of each bucket's event queue, as of the last call of `note`."""
         self.pinned: set[str] = set()
@@ -79,6 +81,7 @@ class Origins(Job):
         """Return the breaker and the counters of a bucket's origin."""
         if bucket not in self.links:
             self.links[bucket] = OriginLink(self._clock, bucket)
+            self.turns.serve(self.links[bucket])
         return self.links[bucket]
 
     async def of(self, bucket: str) -> Origin | None:
@@ -186,6 +189,7 @@ class Origins(Job):
     async def close(self) -> None:
         for link in self.links.values():
             link.breaker.cancel_probes()
+        await self.turns.close()
         await self.connector.close()
 
     def collect(self) -> Iterator[Metric]:

@@ -72,6 +72,8 @@ class CacheService:
                 return await self._backlogs.respond(call)
             case calls.ListShipments():
                 return await self._tiering.running.respond(call)
+            case calls.AwaitTurn():
+                return await self.cache.origins.turns.respond(call)
             case _ if isinstance(call, calls.PinCall):
                 return await self.pins.respond(call)
             case _:

@@ -19,9 +19,9 @@ THREE = ClusterShape(3, 3, 2, slots=4)
 RATE = 100 * KIB
 
 
-async def attach(site: IncidentSite, mode: str) -> None:
+async def attach(site: IncidentSite, mode: str, **settings: Any) -> None:
     await site.operator.reconfigure({"cache": {"size_bytes": 100 * MIB}})
-    await site.operator.attach("edge", "s3://cloud/edge/", mode=mode)
+    await site.operator.attach("edge", "s3://cloud/edge/", mode=mode, **settings)
     site.origin.share(SharedLink(RATE, RATE))
 
 

@@ -1,7 +1,9 @@
-"""A simulated cluster spends a slow link only on writes that are still wanted, and sends each of them once."""
+"""A simulated cluster spends a slow link only on writes that are wanted, sends each once, and yields to clients."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -9,10 +11,14 @@ from integration.origin.test_progress import RATE, THREE, attach, status_after
 from integration.simulation.scripted import simulated
 from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
 from tracegen.amberio.targets.incidents.site import IncidentSite
+from tracegen.core.cluster import ExistingObject
 
 pytestmark = pytest.mark.gate
 
 OBJECT_BYTES = 4 * RATE
+SMALL = 32 * 1024
+REQUESTS = 15
+ONE = ClusterShape(1, 1, 1, slots=4)
 USUAL = OriginShape(request_lifetime_s=900)
 
 
@@ -45,4 +51,66 @@ def test_objects_that_are_deleted_while_they_wait_for_the_link_are_not_sent(tmp_
         await site.client.must(200, "PUT", "/edge/kept", site.rng.randbytes(OBJECT_BYTES))
         return await time_to_ship(site)
 
-    assert simulated(script, tmp_path, ClusterShape(1, 1, 1, slots=4), USUAL) < 4 * OBJECT_BYTES / RATE
+    assert simulated(script, tmp_path, ONE, USUAL) < 4 * OBJECT_BYTES / RATE
+
+
+async def slowdown_of(
+    site: IncidentSite, request: Callable[[int], Awaitable[object]], load: Awaitable[object]
+) -> float:
+    """Return the mean time of a client's requests beside a load, as a multiple of their time on the idle link."""
+
+    async def mean_s(numbers: range) -> float:
+        total_s = 0.0
+        for number in numbers:
+            await asyncio.sleep(2.3)
+            began_s = asyncio.get_running_loop().time()
+            await request(number)
+            total_s += asyncio.get_running_loop().time() - began_s
+        return total_s / len(numbers)
+
+    idle_s = await mean_s(range(3))
+    await load
+    return await mean_s(range(3, 3 + REQUESTS)) / idle_s
+
+
+@pytest.mark.parametrize("shape", [ONE, THREE], ids=["one", "three"])
+def test_a_small_cold_read_takes_at_most_twice_as_long_beside_a_pin(tmp_path: Path, shape: ClusterShape) -> None:
+    async def script(site: IncidentSite) -> tuple[float, Any]:
+        site.origin.hold([ExistingObject(f"edge/p/{at}", site.rng.randbytes(OBJECT_BYTES), "a/b") for at in range(20)])
+        site.origin.hold([ExistingObject(f"edge/{at}", site.rng.randbytes(SMALL), "a/b") for at in range(3 + REQUESTS)])
+        await attach(site, "shared")
+        pin = site.operator.call("admin:PinCache", bucket="edge", prefix="p/")
+        slowdown = await slowdown_of(site, lambda number: site.client.must(200, "GET", f"/edge/{number}"), pin)
+        return slowdown, (await status_after(site, 0))["fetching"]
+
+    slowdown, fetching = simulated(script, tmp_path, shape, USUAL)
+    assert 1.5 < slowdown <= 2 and fetching["remaining_s"] > 0
+
+
+@pytest.mark.parametrize("shape", [ONE, THREE], ids=["one", "three"])
+def test_a_small_write_through_takes_at_most_twice_as_long_beside_write_back(
+    tmp_path: Path, shape: ClusterShape
+) -> None:
+    async def script(site: IncidentSite) -> float:
+        async def fill() -> None:
+            for number in range(20):
+                await site.client.must(200, "PUT", f"/edge/back/{number}", site.rng.randbytes(OBJECT_BYTES))
+
+        await attach(site, "write_back", rules=[{"prefix": "through/", "mode": "write_through"}])
+        body = site.rng.randbytes(SMALL)
+        return await slowdown_of(site, lambda at: site.client.must(200, "PUT", f"/edge/through/{at}", body), fill())
+
+    assert 1.5 < simulated(script, tmp_path, shape, USUAL) <= 2
+
+
+def test_the_others_go_on_when_the_node_that_keeps_the_turns_is_killed(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        await attach(site, "write_back")
+        for number in range(20):
+            await site.client.must(200, "PUT", f"/edge/{number}", site.rng.randbytes(OBJECT_BYTES))
+        await asyncio.sleep(10)
+        await site.cluster.kill("n1")
+        await asyncio.sleep(1.2 * 20 * OBJECT_BYTES / RATE)
+        return sum(key.removeprefix("edge/").isdigit() for key in site.origin.objects())
+
+    assert simulated(script, tmp_path, THREE, USUAL) == 20

@@ -165,6 +165,8 @@ class OriginClient:
             breaker.unanswered(sent_s)
             raise failure_of(request, "the origin does not answer", str(error), was_sent=error.was_sent) from None
         breaker.answered()
+        for limit in (self.link.uploads, self.link.downloads) if request.is_read else ():
+            limit.responded(self.clock.monotonic_s() - sent_s)
         return response
 
     def _is_fetch(self, request: OriginRequest) -> bool:

@@ -87,10 +87,13 @@ class Bandwidth:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._free_at_s = 0.0
+        self.is_limited = False
+        """Whether the last transfer had a limit."""
 
     async def spend(self, size_bytes: int, bytes_per_s: int) -> None:
         """Wait until `size_bytes` more may be transferred within `bytes_per_s`. A rate of 0 is unlimited."""
-        if bytes_per_s:
+        self.is_limited = bytes_per_s > 0
+        if self.is_limited:
             now_s = self._clock.monotonic_s()
             self._free_at_s = max(self._free_at_s, now_s - BURST_S) + size_bytes / bytes_per_s
             try:

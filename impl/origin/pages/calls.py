@@ -495,6 +495,18 @@ class Shipments(msgspec.Struct, frozen=True):
     moving: tuple[str, ...]
 
 
+class AwaitTurn(_Call, frozen=True):
+    """A call that queues a node for one direction of the link to a bucket's origin, or keeps its place in that queue.
+
+    The response is whether it is the node's turn. If `is_over` is true, the node leaves the queue instead.
+    """
+
+    bucket: str
+    is_upload: bool
+    node: str
+    is_over: bool = False
+
+
 class PollPin(_Call, frozen=True):
     """A call that asks a node which keys of a pin have changed, and about its space. The response is `PinReport`.
 
@@ -559,7 +571,7 @@ ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
 PagesCall = ReadPages | PeekPages | DropPages | PutPages | ProvisionalCall
 ReplicaCall = ReadPage | TakeNote | AbandonWrite | FindDoubts | Publish | Suspect
 CacheCall = Lookup | Refresh | ReadEntry | ReplicaCall | HasPages | PagesCall
-OriginCall = CacheCall | PinCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments
+OriginCall = CacheCall | PinCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments | AwaitTurn
 _LongCall = Lookup | Refresh | LookUpPath | ReadPages | Drop | Report | Barrier | PinCall
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode

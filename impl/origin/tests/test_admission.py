@@ -3,6 +3,7 @@
 import asyncio
 import random
 from dataclasses import dataclass, field
+from functools import partial
 from unittest.mock import Mock
 
 import pytest
@@ -31,37 +32,59 @@ class Link:
     bytes_per_s: float
     round_trip_s: float
     sizes: tuple[int, ...]
+    flow_bytes: float = WINDOW_BYTES
     now_s: float = 0.0
     carried_bytes: float = 0.0
     times_s: list[float] = field(default_factory=list)
     flows: list[Flow] = field(default_factory=list)
     waiting: dict[TransferLimit, Transfer] = field(default_factory=dict)
+    turns: dict[TransferLimit, Transfer | None] = field(default_factory=dict)
+    """The nodes that have asked for a turn, in order. The first has the transfer that it runs in its turn."""
+    client_s: float = 0.0
+    """The integral over time of the time that a client's small request would take."""
     draws: random.Random = field(default_factory=lambda: random.Random(1))
 
     def add_nodes(self, count: int) -> "Link":
         for _ in range(count):
-            self.enqueue(TransferLimit(Mock(monotonic_s=lambda: self.now_s)))
+            limit = TransferLimit(Mock(monotonic_s=lambda: self.now_s))
+            limit.ask_for_turn = partial(self.turns.setdefault, limit)
+            self.enqueue(limit)
         return self
 
     def use(self, transfers: int) -> float:
         """Run until this many further transfers have ended, and return the share of the link that they have used."""
-        began_s, self.carried_bytes, self.times_s = self.now_s, 0, []
+        began_s, self.carried_bytes, self.times_s, self.client_s = self.now_s, 0, [], 0
         while len(self.times_s) < transfers:
             self._step()
+        self.client_s /= self.now_s - began_s
         return self.carried_bytes / (self.now_s - began_s) / self.bytes_per_s
+
+    def small_request_s(self, other_flows: int) -> float:
+        return self.round_trip_s + 64 * 1024 * (other_flows + 1) / self.bytes_per_s
 
     def enqueue(self, limit: TransferLimit) -> None:
         self.waiting[limit] = limit.enqueue(self.draws.choice(self.sizes), is_background=True)
 
+    def _pass_turns(self) -> None:
+        while limit := next(iter(self.turns), None):
+            transfer = self.turns[limit] = self.turns[limit] or limit.use_turn()
+            if transfer and not transfer.ended.is_set():
+                return
+            del self.turns[limit]
+            if limit.needs_turn:
+                self.turns[limit] = None
+
     def _step(self) -> None:
+        self._pass_turns()
         for limit in self.waiting:
             while (transfer := self.waiting[limit]).admitted.is_set():
                 self.flows.append(Flow(limit, transfer, self.now_s, transfer.size_bytes))
                 self.enqueue(limit)
         sending = [flow for flow in self.flows if flow.left_bytes]
-        rate = min(self.bytes_per_s / max(len(sending), 1), WINDOW_BYTES / self.round_trip_s)
+        rate = min(self.bytes_per_s / max(len(sending), 1), self.flow_bytes / self.round_trip_s)
         step_s = min(flow.left_bytes / rate if flow.left_bytes else flow.ends_s - self.now_s for flow in self.flows)
         self.now_s += step_s
+        self.client_s += step_s * self.small_request_s(len(sending))
         self.carried_bytes += rate * step_s * len(sending)
         for flow in sending:
             flow.left_bytes -= rate * step_s
@@ -70,6 +93,7 @@ class Link:
         for flow in [flow for flow in self.flows if flow.ends_s <= self.now_s + 1e-9]:
             self.flows.remove(flow)
             self.times_s.append(self.now_s - flow.began_s)
+            flow.limit.responded(self.round_trip_s)
             flow.limit.measured(flow.transfer.size_bytes, self.times_s[-1])
             flow.transfer.end()
 
@@ -85,6 +109,25 @@ def test_background_transfers_fill_the_link_and_meet_their_deadline(
     link.use(200)
     assert link.use(300) >= 0.9
     assert max(link.times_s) < 150
+
+
+@pytest.mark.parametrize("nodes", [1, 3, 8])
+@pytest.mark.parametrize(("mbit", "round_trip_s"), [(2, 0.03), (2, 0.1), (20, 0.01), (20, 0.03)])
+@pytest.mark.parametrize("size_bytes", [MIB, 8 * MIB])
+def test_a_small_request_takes_about_twice_as_long_at_most(
+    nodes: int, mbit: int, round_trip_s: float, size_bytes: int
+) -> None:
+    link = Link(mbit * 125_000, round_trip_s, (size_bytes,)).add_nodes(nodes)
+    link.use(1000)
+    assert link.use(1000) >= 0.9
+    assert link.client_s / link.small_request_s(0) < 2.1  # The excess comes from trials.
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_link_is_filled_even_if_lost_packets_slow_each_transfer_down(nodes: int) -> None:
+    link = Link(20 * 125_000, 0.03, (4 * MIB,), flow_bytes=15_000).add_nodes(nodes)
+    link.use(60)
+    assert link.use(100) >= 0.9
 
 
 def test_downloads_of_clients_wait_only_when_the_most_are_running() -> None:
