@@ -29,7 +29,7 @@ class Formats(NamedTuple):
 
 
 VERSIONS: Final[Mapping[int, Formats]] = {
-    3: Formats("1.1.0", "amberio-rpc/10", 17, 5),
+    4: Formats("1.2.0", "amberio-rpc/11", 18, 6),
 }
 """The formats of each cluster version that this release supports.
 

@@ -36,7 +36,9 @@ def stored_format(engine: str, directory: Path, set_to: int = 0) -> int:
         return digest.format
 
 
-@pytest.mark.parametrize(("engine", "number"), [("sqlite", 15), ("sqlite", 16), ("files", 3), ("files", 4)])
+@pytest.mark.parametrize(
+    ("engine", "number"), [("sqlite", 15), ("sqlite", 16), ("sqlite", 17), ("files", 3), ("files", 4), ("files", 5)]
+)
 def test_a_disk_of_an_earlier_cluster_version_is_raised_without_a_backup_unless_migration_is_disabled(
     engine: str, number: int, tmp_path: Path
 ) -> None:

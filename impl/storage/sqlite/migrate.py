@@ -82,6 +82,7 @@ STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
     15: _create,
     16: _lock_out,  # cluster version 2
     17: _lock_out,  # cluster version 3
+    18: _lock_out,  # cluster version 4
 }
 """The migration to each format from the previous one, by format number. The first starts from an empty file.
 
