@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from impl.api.http.admission import Pace, network_of
 from impl.api.http.exchange import Request, tls_version_of
 from impl.api.http.headers import STATUS_LINES, head_bytes
+from impl.api.http.keep_alive import COMMON_START, after_signs_of_life, sign_of_life
 from impl.api.http.router import ClientSocket, Exchange, Router
 from impl.base.errors import (
     AmberioError,
@@ -114,6 +115,7 @@ class Connection(BlockProtocol, ClientSocket):
         self._is_paused = self._is_input_shrunk = False
         self._received_s = self._head_since_s = self._idle_since_s = self._closed_s = frontend.now_s
         self._written_bytes = 0
+        self._signs_of_life = 0  # since the last write
         self._pace = Pace(frontend.now_s, 0)
         self.stream = server(self)
 
@@ -188,15 +190,22 @@ class Connection(BlockProtocol, ClientSocket):
 
     def write(self, piece: bytes | memoryview) -> "asyncio.Future[None]":
         """Send bytes, unless the connection has ended. Return a future that is done when more may be written."""
+        if self._signs_of_life:
+            piece, self._signs_of_life = after_signs_of_life(self._signs_of_life, bytes(piece)), 0
+        return self._write(piece)
+
+    def send_sign_of_life(self, *, may_be_interim: bool) -> None:
+        if may_be_interim or self._signs_of_life < len(COMMON_START):
+            self._write(sign_of_life(self._signs_of_life))
+            self._signs_of_life += 1
+
+    def _write(self, piece: bytes | memoryview) -> "asyncio.Future[None]":
         if self._transport.is_closing():
             self._stop()
         elif not self.is_closed:
             self._written_bytes += len(piece)
             self._transport.write(piece)
         return self.writable
-
-    def write_interim(self, response: bytes) -> None:
-        self.write(response)
 
     def shrink_input(self, is_shrunk: bool) -> None:
         if is_shrunk != self._is_input_shrunk and not self._transport.is_closing():

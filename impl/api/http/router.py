@@ -30,11 +30,10 @@ from impl.api.http.exchange import METHODS, UNKNOWN_LENGTH, BodyPieces, Request,
 from impl.api.http.frontend import Frontend
 from impl.api.http.headers import BODILESS, STATUS_LINES, HeaderList, raw_headers, sendable
 from impl.api.http.keep_alive import (
-    CONTINUE,
-    REPEATS_MAX,
+    BUFFERED_BYTES_MAX,
     SILENCE_S,
+    UNASKED_SILENCE_S,
     XML_DECLARATION,
-    repeats_left,
     without_declaration,
 )
 from impl.api.http.routes import Route, RouteTable
@@ -165,8 +164,11 @@ class ClientSocket:
         """
         raise NotYetBuilt("this connection cannot be upgraded")
 
-    def write_interim(self, response: bytes) -> None:
-        """Send an interim (1xx) response, if the server can."""
+    def send_sign_of_life(self, *, may_be_interim: bool) -> None:
+        """Send one byte ahead of the next response, if the server can (`keep_alive.py`).
+
+        If `may_be_interim` is false, nothing is sent that would commit the server to an interim response.
+        """
 
     def shrink_input(self, is_shrunk: bool) -> None:
         """Keep the socket's receive buffer small if `is_shrunk` is true, and otherwise let the system size it again."""
@@ -226,7 +228,6 @@ class Exchange(HTTPMessageDelegate):
         self._is_closed = False
         self._sent_bytes = 0
         self._has_responded = False
-        self._repeats_left = 0  # of `100 Continue`
         self._checked_bytes = 0  # of the body, at the last check of the deadlines
         self._starved_checks = 0
 
@@ -347,7 +348,6 @@ class Exchange(HTTPMessageDelegate):
             return
         self._pause_reading(waits)  # the server sends `100 Continue` when it may read
         on_wanted = partial(self._pause_reading, False) if waits else None
-        self._repeats_left = REPEATS_MAX if waits and request.version == "1.1" else 0
         on_throttled = partial(self._socket.shrink_input, True)
         self.stream = request.body = BodyStream(
             size_bytes, frontend.limits.object_bytes_max, self._pause_reading, on_wanted, frontend.unread, on_throttled
@@ -443,23 +443,31 @@ class Exchange(HTTPMessageDelegate):
 
     def _keep_client_waiting(self) -> None:
         """Send what keeps the client from timing out, if anything is due (`keep_alive.py`)."""
-        request, stream, now_s = self.request, self.stream, self._frontend.now_s
-        is_due = now_s - self._silent_since_s >= SILENCE_S
-        if request.early_headers is None:
-            if is_due and stream and stream.is_throttled and stream.received_bytes and not self._has_responded:
-                self._repeat_continue(repeats_left(_missing_bytes(request, stream)))
-        elif self._has_responded:
-            self._http.write(b" ")
-            self._sent_bytes += 1
-        elif stream and not stream.ended:
+        request, now_s = self.request, self._frontend.now_s
+        silent_s = now_s - self._silent_since_s
+        if self._has_responded:
+            if request.early_headers is not None:
+                self._http.write(b" ")
+                self._sent_bytes += 1
+        elif self._is_client_sending:
             self._silent_since_s = now_s
-        elif is_due:
-            self._send_head(Response(200, request.early_headers, length=UNKNOWN_LENGTH), XML_DECLARATION)
+        elif request.early_headers is not None:
+            if silent_s >= SILENCE_S:
+                self._send_head(Response(200, request.early_headers, length=UNKNOWN_LENGTH), XML_DECLARATION)
+        elif request.method == "PUT" or self.stream is not None:
+            has_asked = b"expect" in request.headers
+            if silent_s >= (SILENCE_S if has_asked else UNASKED_SILENCE_S):
+                self._silent_since_s = now_s
+                request.keep_alive &= has_asked  # After an interim response, nginx relays until the connection ends.
+                self._socket.send_sign_of_life(may_be_interim=request.version == "1.1")
 
-    def _repeat_continue(self, kept: int) -> None:
-        if kept < self._repeats_left:
-            self._repeats_left, self._silent_since_s = kept, self._frontend.now_s
-            self._socket.write_interim(CONTINUE)
+    @property
+    def _is_client_sending(self) -> bool:
+        """Whether the client is still busy with its body. The end of a throttled body may already be in its socket."""
+        if (stream := self.stream) is None or stream.ended:
+            return False
+        is_held_back = stream.is_throttled and stream.received_bytes > 0 and not stream.waited_for
+        return not is_held_back or _missing_bytes(self.request, stream) > BUFFERED_BYTES_MAX
 
     def _send_head(self, response: Response, body: bytes) -> None:
         request = self.request

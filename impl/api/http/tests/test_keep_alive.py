@@ -8,7 +8,7 @@ import pytest
 
 from impl.api.http.body import LOW_BYTES, BodyStream
 from impl.api.http.exchange import Operation, Request, Response
-from impl.api.http.keep_alive import REPEATS_MAX, SILENCE_S, XML_DECLARATION
+from impl.api.http.keep_alive import SILENCE_S, UNASKED_SILENCE_S, XML_DECLARATION
 from impl.api.tests.rig import Client, Rig, both_servers, chunked, request_bytes, serving
 from impl.base.transport import SMALL_BYTES_MAX
 from impl.tests.waiting import run_in_idle_time, until
@@ -28,14 +28,16 @@ async def later(rig: Rig, seconds: float) -> None:
 class SlowOperation:
     """An operation that may respond early, and that ends when `result` is set."""
 
-    def __init__(self) -> None:
-        self.has_begun = False
+    def __init__(self, *, may_respond_early: bool) -> None:
+        self._early_headers = (("x-early", "yes"),) if may_respond_early else None
+        self.has_begun = self.has_body = False
         self.result: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
 
     async def handle(self, request: Request) -> Response:
-        request.early_headers, self.has_begun = (("x-early", "yes"),), True
+        request.early_headers, self.has_begun = self._early_headers, True
         if isinstance(request.body, BodyStream):
             await request.body.read_all(UPLOAD_BYTES)
+        self.has_body = True
         return await self.result
 
     def end(self, status: int, root: bytes) -> None:
@@ -44,8 +46,10 @@ class SlowOperation:
 
 
 @asynccontextmanager
-async def slow_request(http_server: str, sent: bytes) -> AsyncIterator[tuple[Rig, Client, SlowOperation]]:
-    slow = SlowOperation()
+async def slow_request(
+    http_server: str, sent: bytes, *, may_respond_early: bool = True
+) -> AsyncIterator[tuple[Rig, Client, SlowOperation]]:
+    slow = SlowOperation(may_respond_early=may_respond_early)
     async with serving(http_server, operation=Operation("slow", slow.handle)) as rig, rig.client() as client:
         client.send(sent)
         await until(lambda: slow.has_begun)
@@ -93,8 +97,61 @@ def test_no_response_begins_while_the_request_still_arrives(http_server: str) ->
     run_in_idle_time(main())
 
 
-@pytest.mark.parametrize(("headers", "interims"), [(EXPECT, 1 + REPEATS_MAX), ({}, 0)], ids=["expect", "plain"])
-def test_a_throttled_upload_is_not_read_ahead_nor_timed_out_and_repeats_continue_if_asked(
+@pytest.mark.parametrize("signs", [0, 1, 9, 10, 21, 22, 40])
+@pytest.mark.parametrize(
+    ("headers", "every_s"), [(EXPECT, SILENCE_S), ({}, UNASKED_SILENCE_S)], ids=["expect", "plain"]
+)
+def test_an_upload_that_waits_gets_a_byte_at_a_time_and_then_its_own_status(
+    http_server: str, headers: dict[str, str], every_s: float, signs: int
+) -> None:
+    async def main() -> None:
+        sent = request_bytes("PUT", "/a", bytes(100_000), headers)
+        async with slow_request(http_server, sent[:-100_000], may_respond_early=False) as (rig, client, slow):
+            if headers:
+                assert (await client.reply()).status == 100
+            client.send(sent[-100_000:])
+            await until(lambda: slow.has_body)
+            heard = b""
+            for _ in range(signs):
+                await later(rig, every_s)
+                heard += await asyncio.wait_for(client.reader.readexactly(1), 1)
+            slow.end(412, b"<Error/>")
+            heard += await client.reader.readuntil(b"<Error/>")
+            interim = b"HTTP/1.1 100 Continue".ljust(signs) + b"\r\n\r\n" if signs > len("HTTP/1.1 ") else b""
+            assert heard.startswith(interim + b"HTTP/1.1 412 ")
+            assert (b"connection: close" in heard.lower()) == (signs > 0 and not headers)
+
+    run_in_idle_time(main())
+
+
+def test_a_client_of_http_1_0_gets_no_interim_response(http_server: str) -> None:
+    async def main() -> None:
+        sent = request_bytes("PUT", "/a", b"x").replace(b"1.1", b"1.0")
+        async with slow_request(http_server, sent, may_respond_early=False) as (rig, client, slow):
+            for _ in range(20):
+                await later(rig, UNASKED_SILENCE_S)
+            slow.end(412, b"<Error/>")
+            assert (await client.reply()).status == 412
+
+    run_in_idle_time(main())
+
+
+def test_the_time_for_which_a_client_sends_is_no_silence(http_server: str) -> None:
+    async def main() -> None:
+        sent = request_bytes("PUT", "/a", bytes(UPLOAD_BYTES))
+        async with slow_request(http_server, sent[:100_000], may_respond_early=False) as (rig, client, slow):
+            for at in range(100_000, len(sent), 100_000):
+                await later(rig, rig.frontend.limits.body_stall_s / 2)
+                client.send(sent[at : at + 100_000])
+                await asyncio.sleep(0.02)
+            slow.end(412, b"<Error/>")
+            assert (await client.reply()).status == 412
+
+    run_in_idle_time(main())
+
+
+@pytest.mark.parametrize(("headers", "interims"), [(EXPECT, 2), ({}, 1)], ids=["expect", "plain"])
+def test_a_throttled_upload_is_not_read_ahead_nor_timed_out_and_gets_signs_of_life(
     http_server: str, headers: dict[str, str], interims: int
 ) -> None:
     ahead_bytes: list[int] = []
