@@ -26,6 +26,8 @@ KIB: Final = 1024
 MIB: Final = 1024 * KIB
 PAGE: Final = 64 * KIB
 MODES: Final = ["shared", "write_back"]
+HASTY: Final = OriginShape("s3", scope="bucket")
+USUAL: Final = OriginShape("s3", scope="bucket", request_lifetime_s=900)
 
 
 class TimedRequest(SimRequest):
@@ -94,14 +96,16 @@ class Edge:
             cursor = reply.document.get("next_cursor", "")
 
 
-def simulate(script: Callable[[Edge], Awaitable[None]], root: Path, nodes: int = 3) -> None:
+def simulate(
+    script: Callable[[Edge], Awaitable[None]], root: Path, nodes: int = 3, origin: OriginShape = HASTY
+) -> None:
     async def main() -> None:
         await deployment.cluster.start()
         await script(Edge(IncidentSite(deployment, "cold reads", 1)))
 
     (run_paths := RunPaths(root)).make()
     with simulation(1, 3000.0) as sim:
-        shape, origin = ClusterShape(nodes, nodes, nodes // 2 + 1), OriginShape("s3", scope="bucket")
+        shape = ClusterShape(nodes, nodes, nodes // 2 + 1)
         deployment = SimDeployment(sim, run_paths, shape, origin)
         problems = sim.errors_of(main())
     assert not problems, "\n".join(problems)
@@ -209,3 +213,31 @@ def test_a_body_that_is_replaced_while_it_streams_is_cut_off(mode: str, tmp_path
         assert await request.result == "cut" and 0 < request.received_bytes < 5 * MIB
 
     simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+def test_a_lookup_that_another_node_makes_is_not_repeated_because_the_link_is_crowded(tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        for key in "abcdef":
+            edge.store(key, PAGE)
+        await edge.attach("write_back", 0.15)
+        requests = await asyncio.gather(*(edge.read(key) for key in "abcdef"))
+        assert max(each.took_s for each in requests) < 6 * PAGE / (0.15 * BYTES_PER_MBIT) / 0.9
+
+    simulate(script, tmp_path, origin=USUAL)
+
+
+@pytest.mark.gate
+def test_a_silent_origin_costs_one_timeout_whichever_node_makes_the_lookup(tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        for key in "abcdef":
+            edge.store(key, KIB)
+        await edge.attach("write_back", 2)
+        edge.site.origin.faults.outage = "silent"
+        requests = [edge.send(key) for key in "abcdef"]
+        responses = await asyncio.gather(*(each.result for each in requests))
+        assert all(isinstance(each, Response) and each.status == 503 for each in responses)
+        times_s = [each.took_s for each in requests]
+        assert max(times_s) < min(times_s) + 5
+
+    simulate(script, tmp_path, origin=USUAL)

@@ -15,7 +15,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -40,6 +40,7 @@ from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels
 from impl.origin.bucket.interface import Fetched, OriginObject
 from impl.origin.client.exchange import in_exchange
+from impl.origin.client.link import SILENT_AFTER_S
 from impl.origin.exclusive.fetcher import body_at
 from impl.origin.exclusive.importer import Importer, checked, described
 from impl.origin.exclusive.known import MISSING, KnownKeys, ttl_s
@@ -55,12 +56,12 @@ from impl.protocol.tiering import is_foreign
 ATTEMPTS_MAX: Final = 5
 OPTIONAL_S: Final = 3.0
 """The maximum time for which a request waits for a lookup that it can do without."""
-FORWARD_S: Final = 10.0
-"""The maximum time for which a request waits for another node's lookup, before it fetches the same bytes itself."""
 FIRST_BYTES: Final = 1024 * 1024
 """The number of bytes that are fetched together with the lookup of an object that a client reads whole."""
 FIRST_BYTES_S: Final = 1.0
 """The time after which a lookup leaves the rest of FIRST_BYTES to the page cache, which streams them to the client."""
+
+T = TypeVar("T")
 
 
 def decides(route: Route, head: Head | None) -> bool:
@@ -314,24 +315,36 @@ class Lookup:
         self._missing.pop((tier.id, path), None)
         may_forward &= ttl_s(tier) == tier.origin.ttl_s  # Another node would apply the whole TTL.
         with suppress(LookupExpired, OriginChanged):
-            if not (body_bytes == FIRST_BYTES and may_forward and await self._forward(tier, path)):
+            if not (
+                body_bytes == FIRST_BYTES and may_forward and await self._while_wanted(path, self._forward(tier, path))
+            ):
                 await self._import(tier, path, head, body_bytes, admits, is_optional)
         return self._missing.get((tier.id, path), NEVER_ASKED)
+
+    async def _while_wanted(self, path: str, asking: Awaitable[T]) -> T:
+        """Await a lookup, unless its client leaves while no other request waits for it."""
+        return await unless_client_leaves(asking, is_shared=lambda: path in self._waiters)
 
     async def _forward(self, tier: OriginTier, path: str) -> bool:
         """Ask the node that caches a path's first pages to look it up, so that they are fetched only once.
 
-        Returns False if that node is this one, and otherwise True, even if the call fails.
+        Returns False if that node is this one, and otherwise True. The call lasts as long as that node is up and its
+        lookup goes on. If it fails, the next attempt is made here. But if it fails after a long wait for the origin,
+        OriginUnavailable is raised, so that the client does not wait twice.
         """
         node, calls = self._pages.nodes_for(body_at(tier, path, "", 0), 0)[0], self._pages.calls
         if node == calls.node_id:
             return False
         asked = self._trace.begin()
-        with suppress(AmberioError, TimeoutError):  # the next attempt is made here
-            async with asyncio.timeout(min(FORWARD_S, self.valid_s)):
-                if (missing_s := await calls.ask_other(node, LookUpPath(path), float)) > 0:
-                    self._trace.ask(asked, path, "peer")
-                    self._note_missing(tier, path, Asked(asked.at_s + min(missing_s - self.valid_s, 0), asked.id))
+        try:
+            missing_s = await calls.ask_other(node, LookUpPath(path), float)
+        except AmberioError as error:
+            if isinstance(error, OriginUnavailable) and self._clock.monotonic_s() - asked.at_s > SILENT_AFTER_S:
+                raise
+            return True
+        if missing_s > 0:
+            self._trace.ask(asked, path, "peer")
+            self._note_missing(tier, path, Asked(asked.at_s + min(missing_s - self.valid_s, 0), asked.id))
         return True
 
     def _note_missing(self, tier: OriginTier, path: str, asked: Asked) -> None:
@@ -352,7 +365,7 @@ class Lookup:
         ask = partial(_ask, tier, path, body_bytes, OPTIONAL_S if is_optional else None)
         asking = self.known.record_absence(tier, path, ask)
         with in_exchange(asked.id):
-            about, body = await unless_client_leaves(asking, is_shared=lambda: path in self._waiters) or (None, None)
+            about, body = await self._while_wanted(path, asking) or (None, None)
         etag = about.etag if about else None
         if about is not None and self._resolver.hides(tier, labels.seen(about, self._site)):
             about = None
