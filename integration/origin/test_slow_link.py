@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -9,8 +11,10 @@ import pytest
 
 from integration.origin.test_progress import RATE, THREE, attach, status_after
 from integration.simulation.scripted import simulated
+from tracegen.amberio.cluster.client.retrying import NO_RESPONSE
 from tracegen.amberio.scenarios.scenario import ClusterShape, OriginShape
 from tracegen.amberio.targets.incidents.site import IncidentSite
+from tracegen.core.bandwidth import SharedLink
 from tracegen.core.cluster import ExistingObject
 
 pytestmark = pytest.mark.gate
@@ -114,3 +118,17 @@ def test_the_others_go_on_when_the_node_that_keeps_the_turns_is_killed(tmp_path:
         return sum(key.removeprefix("edge/").isdigit() for key in site.origin.objects())
 
     assert simulated(script, tmp_path, THREE, USUAL) == 20
+
+
+@pytest.mark.parametrize("retry_at", ["n1", "n2"])
+def test_a_retried_write_through_does_not_send_its_parts_again(tmp_path: Path, retry_at: str) -> None:
+    async def script(site: IncidentSite) -> int:
+        await attach(site, "write_through")
+        site.origin.share(link := SharedLink(2 * RATE, 2 * RATE))
+        body, impatient = site.rng.randbytes(200 * RATE), replace(site.client, timeout_s=60.0)
+        put = partial(impatient.ask, "PUT", "/edge/large", body, amz_sdk_invocation_id="same")
+        assert await put(at="n1") is NO_RESPONSE
+        assert (await put(at=retry_at)).status == 200
+        return link.up.sent_bytes
+
+    assert simulated(script, tmp_path, THREE, USUAL) < 205 * RATE
