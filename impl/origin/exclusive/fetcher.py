@@ -1,15 +1,16 @@
 """Read-through: fetches from the origin what no replica has, once for all concurrent readers.
 
 These are whole parts, which their replicas store again. Clients read evicted bodies through the page cache instead
-(`paged.py`).
+(`paged.py`). Like the page cache's fetches, these wait for their turn on the link (`client/admission.py`).
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import closing, suppress
+import dataclasses
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing, suppress
 from copy import copy
 from functools import partial
-from typing import Any, ParamSpec
+from typing import NamedTuple
 
 from msgspec.structs import replace
 from prometheus_client import Metric
@@ -27,19 +28,25 @@ from impl.base.errors import (
     ReplacedMeanwhile,
 )
 from impl.base.model import ORIGIN_ETAG, Head, PartRef, is_version, object_of, version_path
-from impl.base.request_scope import unless_client_leaves
-from impl.base.requester import note_miss
+from impl.base.request_scope import SCOPE, unless_client_leaves
+from impl.base.requester import ARRIVAL, IN_BACKGROUND, note_miss
 from impl.node.interface import Source
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import Fetched
 from impl.origin.bucket.signatures import has_rights, without_rights
+from impl.origin.client.admission import Transfer
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.pages.calls import Body
 from impl.protocol.versions import has_history
 from impl.storage.parts import sha256
 
-P = ParamSpec("P")
+
+class _Fetch(NamedTuple):
+    """The task that fetches a part, and its place on the link."""
+
+    task: asyncio.Task[bytes]
+    transfer: Transfer
 
 
 class Fetcher(Collector):
@@ -47,7 +54,7 @@ class Fetcher(Collector):
 
     def __init__(self, resolver: Resolver) -> None:
         self._resolver = resolver
-        self._fetching: dict[tuple[str, str], asyncio.Task[bytes]] = {}
+        self._fetching: dict[tuple[str, str], _Fetch] = {}
         self._waiters = Waiters()
         self._parts = 0
         self._size_bytes = 0
@@ -116,7 +123,8 @@ class Fetcher(Collector):
         if head.is_indexed and not head.is_imported:  # its register is, and has no digests
             _, record, _ = await tier.read_record(tier.key_of(version_path(path, head.version)))
             head = replace(head, parts=record.parts)
-        fetched = await tier.origin_bucket.get(key, if_match=etag_at_origin(head) if head.is_imported else None)
+        if_match = etag_at_origin(head) if head.is_imported else None
+        fetched = await _in_turns(tier, head.stored_bytes, partial(tier.origin_bucket.get, key, if_match=if_match))
         if head.is_imported:
             async for _ in fetched.chunks:
                 pass
@@ -131,26 +139,29 @@ class Fetcher(Collector):
 
     async def close(self) -> None:
         """Cancel all fetches; waiting readers get an error."""
-        for task in self._fetching.values():
+        tasks = [fetch.task for fetch in self._fetching.values()]
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*self._fetching.values(), return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _part(self, path: str, head: Head, offsets: Mapping[str, int], ref: PartRef) -> bytes:
         if ref.digest not in offsets:
             raise NotAtOrigin(f"part {ref.digest} is not of the current version of {path!r}")
         note_miss()
-        offset = offsets[ref.digest]
-        return await self._once((path, f"{ref.digest} {offset}"), self._fetch, path, head, ref, offset)
+        return await self._once(await self._resolver.holding(path, head), path, head, ref, offsets[ref.digest])
 
-    async def _once(
-        self, key: tuple[str, str], fetch: Callable[P, Coroutine[Any, Any, bytes]], *given: P.args, **named: P.kwargs
-    ) -> bytes:
-        task = self._fetching.get(key)
-        if task is None or task.cancelling():
-            task = self._fetching[key] = asyncio.get_running_loop().create_task(fetch(*given, **named))
-            task.add_done_callback(partial(self._fetched, key))
+    async def _once(self, tier: OriginTier, path: str, head: Head, ref: PartRef, offset: int) -> bytes:
+        fetch = self._fetching.get(key := (path, f"{ref.digest} {offset}"))
+        if fetch is None or fetch.task.cancelling():
+            transfer = _enqueue(tier, ref.size_bytes)
+            task = asyncio.get_running_loop().create_task(self._fetch(transfer, path, head, ref, offset))
+            self._fetching[key] = _Fetch(task, transfer)
+            task.add_done_callback(partial(self._fetched, key, transfer))
         else:
+            task = fetch.task
             self._shared += 1
+            if _is_client_waiting():
+                fetch.transfer.promote()
         try:
             with self._waiters.waiting_for(task):
                 return await unless_client_leaves(asyncio.shield(task))
@@ -158,15 +169,17 @@ class Fetcher(Collector):
             if task not in self._waiters:  # one reader that disconnects must not cancel the fetch for the others
                 task.cancel()
 
-    def _fetched(self, key: tuple[str, str], task: asyncio.Task[bytes]) -> None:
-        if self._fetching.get(key) is task:
+    def _fetched(self, key: tuple[str, str], transfer: Transfer, task: asyncio.Task[bytes]) -> None:
+        transfer.end()
+        if self._fetching.get(key) == (task, transfer):
             del self._fetching[key]
         error = None if task.cancelled() else task.exception()  # the readers got it, if any were left
         if isinstance(error, OriginUnavailable | OriginRefused):
             self._resolver.failed(key[0], error)
 
-    async def _fetch(self, path: str, head: Head, ref: PartRef, offset: int) -> bytes:
+    async def _fetch(self, transfer: Transfer, path: str, head: Head, ref: PartRef, offset: int) -> bytes:
         """Fetch and verify one part. A version that has no record yet is read from the ordinary object."""
+        await transfer.wait()
         tier = await self._resolver.holding(path, head)
         key, span = tier.key_of(object_of(path)), range(offset, offset + ref.size_bytes)
         if is_version(path) or has_history(head):
@@ -210,6 +223,46 @@ def body_of(tier: OriginTier, path: str, head: Head) -> Body:
     return replace(body, digest=sha256([ref.digest.encode() for ref in head.parts])[:32]) if head.parts else body
 
 
+def _is_client_waiting() -> bool:
+    """Return whether the current work is for a request that is still open, even if its response has begun."""
+    scope = SCOPE.get()
+    return scope is not None and not scope.is_closed and ARRIVAL.get() is not None and not IN_BACKGROUND.get()
+
+
+def _enqueue(tier: OriginTier, size_bytes: int) -> Transfer:
+    """Queue a download on an origin's link. A download from a directory, or of nothing, is admitted at once."""
+    if tier.is_directory or not size_bytes:
+        return tier.monitor.link.downloads.enqueue(0, is_background=False)
+    return tier.monitor.link.downloads.enqueue(size_bytes, is_background=not _is_client_waiting())
+
+
+async def _in_turns(tier: OriginTier, size_bytes: int, get: Callable[[], Awaitable[Fetched]]) -> Fetched:
+    """Return the result of `get`, an unstreamed read of about `size_bytes`. Each of its requests waits for the link.
+
+    A large body thus takes turns with other downloads, instead of keeping them waiting until its end.
+    """
+
+    @asynccontextmanager
+    async def turn(left_bytes: int) -> AsyncIterator[None]:
+        transfer = _enqueue(tier, min(left_bytes, tier.origin_bucket.part_bytes(0)))
+        try:
+            await transfer.wait()
+            yield
+        finally:
+            transfer.end()
+
+    async def chunks() -> AsyncIterator[bytes]:
+        left_bytes, chunk = fetched.stop - fetched.start, await anext(fetched.chunks, b"")  # `get` has fetched it.
+        while chunk:
+            yield chunk
+            async with turn(left_bytes := left_bytes - len(chunk)):
+                chunk = await anext(fetched.chunks, b"")
+
+    async with turn(size_bytes):
+        fetched = await get()
+    return dataclasses.replace(fetched, chunks=chunks())
+
+
 async def _open(tier: OriginTier, body: Body, start: int, stop: int) -> Fetched:
     if is_version(body.path):
         return await tier.get_body(body.path, body.etag, body.size_bytes, range(start, stop), is_streamed=True)
@@ -229,8 +282,8 @@ async def _verify_version(tier: OriginTier, path: str, head: Head) -> None:
     if replace(record, digests=(), link="", signature="") != own:
         raise OriginCorrupted(f"{about.key} is not the record of this version")
     if records.is_separate(head.stored_bytes):
-        fetched = await tier.get_body(path, record.name, head.stored_bytes, range(head.stored_bytes))
-        await _check_digests(fetched, record.parts)
+        get = partial(tier.get_body, path, record.name, head.stored_bytes, range(head.stored_bytes))
+        await _check_digests(await _in_turns(tier, head.stored_bytes, get), record.parts)
 
 
 async def _check_digests(fetched: Fetched, expected: Sequence[PartRef]) -> None:
