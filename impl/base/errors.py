@@ -460,7 +460,7 @@ class OriginError(AmberioError):
     @property
     def detail(self) -> str:
         """The description of the error for operators. Unlike the message for clients, it may contain addresses."""
-        return self.reply.message if self.reply.message and not self.reply.status else str(self)
+        return self.reply.message if self.reply.message and self.reply.status < 400 else str(self)
 
 
 class OriginUnavailable(OriginError):

@@ -1,6 +1,7 @@
 """The test at attachment, and the client's single requests, against stores that differ from S3 as providers do."""
 
-from collections.abc import Callable, Sequence
+import dataclasses
+from collections.abc import AsyncIterator, Callable, Sequence
 from itertools import count
 from typing import Any, cast
 from urllib.parse import parse_qs, urlsplit
@@ -8,9 +9,10 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from impl.base.errors import OriginRefused, OriginThrottled, OriginUnavailable
-from impl.origin.client.probe import probe
+from impl.origin.client.probe import probe, region_of
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.transport import HttpRequest
+from impl.origin.definition import AccessKey, Location, Origin
 from impl.origin.shared.lists import WITH_RESTORE_STATUS
 from impl.origin.shared.misses import describe
 from integration.origin.test_untrusted_responses import Store
@@ -105,6 +107,61 @@ def test_a_head_needs_no_permission_to_decrypt() -> None:
     store = store_with([NO_KMS_DECRYPT])
     etag = store.run(store.bucket.put("site/k", b"body"))
     assert store.run(describe(store.client, "k")).etag == etag
+
+
+def _redirecting(status: int, region: str, endpoint_url: str | None = None) -> tuple[Store, list[str]]:
+    """Return a store that redirects all requests not signed for eu-west-1, and the list of the hosts that it sees."""
+    hosts: list[str] = []
+    code = {301: "PermanentRedirect", 307: "TemporaryRedirect", 400: "AuthorizationHeaderMalformed"}[status]
+
+    def redirect(request: HttpRequest) -> Response:
+        hosts.append(urlsplit(request.url).netloc)
+        if "/eu-west-1/" in request.headers["authorization"]:
+            return Response(200, {b"etag": b'"e"'}, b"")
+        if status == 400:
+            return Response(400, {}, xml(Error=xml(Code=code, Region=region)).encode())
+        headers = {b"x-amz-bucket-region": region.encode(), b"location": b"https://other.example/k"}
+        return Response(status, headers, xml(Error=xml(Code=code, Endpoint="other.example")).encode())
+
+    store, origin = Store(redirect), Origin("id", Location("photos", endpoint_url=endpoint_url))
+    store.client = dataclasses.replace(store.client, origin=origin, key=AccessKey("id", "secret"))
+    return store, hosts
+
+
+@pytest.mark.parametrize("status", [301, 307, 400])
+@pytest.mark.parametrize("method", ["GET", "PUT"])
+def test_a_shared_origin_at_aws_is_used_in_the_region_that_it_names(method: str, status: int) -> None:
+    store, hosts = _redirecting(status, "eu-west-1")
+    for _ in range(2):
+        store.run(store.client.send(OriginRequest(method, "k", {"tagging": ""})))
+    assert hosts == [f"photos.s3.{region}.amazonaws.com" for region in ("us-east-1", "eu-west-1", "eu-west-1")]
+    assert store.run(region_of(store.client)) == "eu-west-1" and not store.client.link.traffic.trouble
+
+
+def test_a_streamed_write_that_is_redirected_fails_without_effect_and_its_retry_succeeds() -> None:
+    async def body() -> AsyncIterator[bytes]:
+        yield b"x"
+
+    store, hosts = _redirecting(301, "eu-west-1")
+    with pytest.raises(OriginUnavailable, match="nothing was written"):
+        store.run(store.client.send(OriginRequest("PUT", "k", body=body())))
+    store.run(store.client.send(OriginRequest("PUT", "k", body=body())))
+    assert len(hosts) == 2
+
+
+@pytest.mark.parametrize("status", [301, 307])
+@pytest.mark.parametrize(
+    ("region", "endpoint_url"), [("", None), ("other.example/", None), ("s3", None), ("eu-north-1", "http://store")]
+)
+def test_a_host_that_a_redirect_names_is_reported_to_operators_and_gets_no_request(
+    region: str, endpoint_url: str | None, status: int
+) -> None:
+    store, hosts = _redirecting(status, region, endpoint_url)
+    with pytest.raises(OriginUnavailable, match="nothing was written") as raised:
+        store.run(store.client.send(OriginRequest("PUT", "k")))
+    assert set(hosts) == {"store" if endpoint_url else "photos.s3.us-east-1.amazonaws.com"}
+    assert "other.example" not in str(raised.value) and store.client.link.traffic.trouble == raised.value.detail
+    assert raised.value.detail.endswith("the endpoint other.example") and region.strip("/") in raised.value.detail
 
 
 def _pages_of_versions(following: Callable[[int], int]) -> Store:

@@ -145,7 +145,7 @@ def test_a_site_is_recovered_from_a_store_that_needs_etags_without_quotes(tmp_pa
     play(tmp_path, PROFILES["ceph"], script, mode="write_through")
 
 
-@pytest.mark.parametrize("status", [301, 403, 404, 407])
+@pytest.mark.parametrize("status", [301, 307, 403, 404, 407])
 def test_stale_objects_are_served_while_a_proxy_responds_in_place_of_the_origin(status: int, tmp_path: Path) -> None:
     async def page(request: HttpRequest, body: bytes) -> Response:
         return Response(status, {b"content-type": b"text/html"}, b"<html><h1>Blocked</h1></html>")

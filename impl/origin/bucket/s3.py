@@ -67,7 +67,7 @@ from impl.origin.client.cursors import Scope
 from impl.origin.client.listing import NAMES_MAX, REQUESTS_PER_PAGE_MAX, ListedObject, request_names
 from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5, parse
 from impl.origin.client.responses import OriginResponse, failure_of, not_from_s3
-from impl.origin.definition import REGION, Location, Origin
+from impl.origin.definition import Origin
 from impl.origin.validation import STORAGE_CLASS_FORM
 from impl.protocol.cache import PageQuery
 from impl.protocol.etags import md5_etag
@@ -397,21 +397,9 @@ class S3Bucket:
             raise OriginUnavailable(f"the origin's credentials cannot be read: {error}") from error
 
     async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
-        """Send a request. Like AWS's clients, repeat it if the origin replies that the bucket is in another region."""
         client = await self._client()
-
-        def at(location: Location) -> OriginClient:
-            known = replace(client.origin, location=location, has_md5_etags=self._has_md5_etags)
-            return dataclasses.replace(client, origin=known)
-
-        try:
-            return await at(tried := self._location).send(request, is_streamed=is_streamed)
-        except OriginError as error:
-            region = dict(error.reply.headers).get("x-amz-bucket-region", "")
-            if error.classification == "unknown" or region == tried.region or not re.fullmatch(REGION, region):
-                raise
-        self._location = replace(tried, region=region)
-        return await at(self._location).send(request, is_streamed=is_streamed)
+        known = replace(client.origin, location=self._location, has_md5_etags=self._has_md5_etags)
+        return await dataclasses.replace(client, origin=known).send(request, is_streamed=is_streamed)
 
 
 class _Fields(dict[str, Any]):

@@ -21,14 +21,22 @@ from impl.base.errors import (
     RangeNotAtOrigin,
 )
 from impl.base.requester import current_read
-from impl.origin.client.endpoints import STANDARD, Variant
+from impl.origin.client.endpoints import STANDARD, Variant, may_have_region
 from impl.origin.client.exchange import EXCHANGE
 from impl.origin.client.fallbacks import read_with_fallbacks
 from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, Traffic, bursts
 from impl.origin.client.requests import FIRST_BYTE, OriginRequest, signed
-from impl.origin.client.responses import OriginResponse, check_stored, failure_of, not_from_s3, receive
+from impl.origin.client.responses import (
+    BUCKET_REGION,
+    REDIRECTS,
+    OriginResponse,
+    check_stored,
+    failure_of,
+    not_from_s3,
+    receive,
+)
 from impl.origin.client.transport import HttpResponse, Transport, TransportError
-from impl.origin.definition import SITE_START, AccessKey, Origin
+from impl.origin.definition import SITE_START, AccessKey, Location, Origin
 
 RETRY_DELAYS_S: Final = (0.0, 0.1)
 HEADS_MAX: Final = 3
@@ -56,11 +64,18 @@ class OriginClient:
     clock: Clock
     variant: Variant = STANDARD
 
+    @property
+    def location(self) -> Location:
+        """The origin's location, with the region to which it has redirected requests, if it has."""
+        location = self.origin.location
+        region = self.link.regions.get((location.endpoint_url, location.bucket))
+        return msgspec.structs.replace(location, region=region) if region else location
+
     async def send(self, request: OriginRequest, *, is_streamed: bool = False) -> OriginResponse:
         """Send a request once, and return its response if that is a success.
 
         If `is_streamed` is true, the caller must read the response to its end, or close it. Otherwise the body is in
-        the response's `document`.
+        the response's `document`. A request that the origin redirects to another region is sent again there.
 
         Raises:
             OriginError: The request has not succeeded. responses.py explains the subclasses.
@@ -100,6 +115,18 @@ class OriginClient:
         if not await self.link.breaker.admits(self._probe):
             self.link.note_outage("it leaves all requests unanswered")
             raise failure_of(request, "the origin does not answer", self.link.outage or "", was_sent=False)
+        tried = self.location
+        try:
+            return await self._send_admitted(request, is_streamed=is_streamed)
+        except OriginError as error:
+            # As in AWS's SDKs, only the region of a redirect counts. A host that it names could be anyone's.
+            region = dict(error.reply.headers).get(BUCKET_REGION, "")
+            is_redirect = error.reply.status in (*REDIRECTS, 400) and error.classification != "unknown"
+            if not is_redirect or region == tried.region or not may_have_region(tried, region):
+                raise
+            self.link.regions[tried.endpoint_url, tried.bucket] = region
+            if not isinstance(request.body, bytes):  # A stream cannot be repeated, so its client must try again.
+                raise failure_of(request, "the origin is in another region", was_sent=False) from None
         return await self._send_admitted(request, is_streamed=is_streamed)
 
     async def _probe(self) -> None:
@@ -149,7 +176,8 @@ class OriginClient:
         return response, response.document
 
     async def _exchange(self, request: OriginRequest) -> HttpResponse:
-        sent = signed(request, self.origin, self.key, self.clock.now_ms(), self.variant)
+        origin = msgspec.structs.replace(self.origin, location=self.location)
+        sent = signed(request, origin, self.key, self.clock.now_ms(), self.variant)
         body_errors: list[AmberioError] = []
         if isinstance(sent.body, bytes) and len(sent.body) <= PIECE_BYTES:
             await self._before_sending(sent.body)

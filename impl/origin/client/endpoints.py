@@ -5,7 +5,7 @@ from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple
 
 from impl.base.errors import OriginUnavailable
-from impl.origin.definition import Location
+from impl.origin.definition import REGION, Location
 
 
 class Variant(NamedTuple):
@@ -16,6 +16,7 @@ class Variant(NamedTuple):
 
 
 STANDARD: Final = Variant()
+_AWS_REGION: Final = "([a-z]{2,16}-){2,3}[0-9]{1,2}"
 
 
 @lru_cache
@@ -31,6 +32,14 @@ def bucket_url(location: Location, variant: Variant = STANDARD) -> str:
     if location.addressing == "virtual" or (location.addressing == "auto" and suits_host):
         return endpoint.replace("://", f"://{location.bucket}.", 1)
     return f"{endpoint}/{location.bucket}"
+
+
+def may_have_region(location: Location, region: str) -> bool:
+    """Return whether a region that a response names may be used for a location.
+
+    At AWS, the region becomes part of the host, so it must look like one of AWS's. Elsewhere it is only signed.
+    """
+    return bool(re.fullmatch(REGION if location.endpoint_url else _AWS_REGION, region))
 
 
 @cache

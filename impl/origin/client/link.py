@@ -203,6 +203,8 @@ class OriginLink(Collector):
         self.cursors = Cursors(clock)
         self.unsupported_headers = defaultdict[str, set[str]](set)
         """The optional headers that the origin rejects (fallbacks.py), by the id of its attachment."""
+        self.regions: dict[tuple[str | None, str], str] = {}
+        """The regions to which the origin has redirected requests, by endpoint and bucket."""
         self.outcomes = Counter[tuple[str, str]]()
         """The number of requests by their operation and their `Classification`, or "abandoned"."""
         self.times = defaultdict[str, Distribution](metrics.ORIGIN_SECONDS.series)
@@ -334,4 +336,4 @@ def bursts(piece: bytes, bytes_per_s: int) -> list[bytes]:
 
 
 def _reason(error: OriginError) -> str:
-    return f"it answers {error.reply.status} {error.reply.code}" if error.reply.status else error.detail
+    return f"it answers {error.reply.status} {error.reply.code}" if error.reply.status >= 400 else error.detail

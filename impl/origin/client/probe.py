@@ -30,10 +30,11 @@ from impl.base.errors import (
     OriginUnusable,
 )
 from impl.origin.client.client import DENIALS, OriginClient
+from impl.origin.client.endpoints import may_have_region
 from impl.origin.client.link import PROBE
 from impl.origin.client.listing import read_listing
 from impl.origin.client.requests import OriginRequest, check_host, content_md5, parse, text_of
-from impl.origin.client.responses import NOT_S3, REDIRECTS, OriginResponse
+from impl.origin.client.responses import BUCKET_REGION, NOT_S3, REDIRECTS, OriginResponse
 from impl.origin.definition import RESERVED, Origin
 
 KEY_START: Final = RESERVED + "probes/"
@@ -64,7 +65,8 @@ async def region_of(client: OriginClient) -> str:
         if not isinstance(error, NegativeResponse) and error.reply.status not in REDIRECTS:
             raise
         headers = dict(error.reply.headers)
-    return headers.get("x-amz-bucket-region") or client.origin.location.region
+    region = headers.get(BUCKET_REGION, "")
+    return region if may_have_region(client.location, region) else client.location.region
 
 
 async def write_denial(client: OriginClient) -> OriginError | None:

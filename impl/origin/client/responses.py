@@ -17,6 +17,7 @@ The codes are from the list of error responses in the S3 API reference, and from
 """
 
 import asyncio
+import re
 from base64 import b64encode
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing, suppress
@@ -113,6 +114,7 @@ _CUSTOMER_KEY: Final = SSE + "-customer-key"
 _SUCCESSES: Final = (200, 201, 202, 204, 206)
 REDIRECTS: Final = (301, 307)
 """The statuses with which S3 names another endpoint. The request was not executed."""
+BUCKET_REGION: Final = "x-amz-bucket-region"
 NOT_S3: Final = "NotS3"
 """The `OriginReply.code` of a response that no S3 store would send."""
 _SELF_EXPLANATORY: Final = (*REDIRECTS, 405, 412, 416, 429)
@@ -121,14 +123,9 @@ _LATE_STATUSES: Final = {error.code: error.status for error in S3Error.__subclas
 """The HTTP status that each error code stands for if it follows a 200. Any other code leaves the outcome unknown."""
 _CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
 """The error code that is assumed for each HTTP status if the response has no body."""
-_OF_ERRORS: Final = (
-    "x-amz-delete-marker",
-    "x-amz-version-id",
-    "x-amz-bucket-region",
-    "content-range",
-    "retry-after",
-    "date",
-)
+_OF_ERRORS: Final = ("x-amz-delete-marker", "x-amz-version-id", BUCKET_REGION, "content-range", "retry-after", "date")
+_PLACE: Final = re.compile(r"(?:https?://)?([A-Za-z0-9_.:-]{1,255})(?:/|$)")
+"""The pattern of a region or a host, which may be in a URL."""
 
 T = TypeVar("T")
 
@@ -338,6 +335,10 @@ def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], d
     message = "" if kind in (OriginDenied, OriginUnusable) or status == 403 else text_of("Message", document)
     if kind is ObjectArchived:
         message = "the object is in an archival storage class at the origin; restore it there"
+    if region := text_of("Region", document):
+        headers = {BUCKET_REGION: region, **headers}
+    if status < 400:
+        message = f"it answers {status} {code}{_redirection(headers, document)}"
     shown = tuple((name, headers[name]) for name in _OF_ERRORS if name in headers)
     reply = OriginReply(status, code, message, shown, request.is_relayed)
     text = f"the origin answers {status} {code}" + ("" if request.is_relayed else f" to {request.operation}")
@@ -346,6 +347,16 @@ def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], d
     if request.is_relayed:
         return kind(message or text, reply)
     return kind(f"{text}: {message}" if message else text, reply)
+
+
+def _redirection(headers: Mapping[str, str], document: bytes) -> str:
+    """Return the end of a message that names the region and the endpoint to which a redirect points, if any."""
+    named = {
+        "region": headers.get(BUCKET_REGION, ""),
+        "endpoint": text_of("Endpoint", document) or headers.get("location", ""),
+    }
+    places = [f"the {kind} {found[1]}" for kind, text in named.items() if (found := _PLACE.match(text))]
+    return f", which names {' and '.join(places)}" if places else ""
 
 
 def _kind_of(request: OriginRequest, status: int, code: str) -> type[OriginError]:

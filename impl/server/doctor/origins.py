@@ -53,19 +53,14 @@ async def _check_store(name: str, client: OriginClient) -> list[Finding]:
             return [ORIGINS("error", f"{subject} cannot be reached: {error.detail}", remedy)]
         headers = dict(error.reply.headers)
     its_clock = compare_clock(name, headers.get("date", ""), sent_s, time.time())
-    region = headers.get("x-amz-bucket-region", origin.location.region)
     try:
         found = await probe(client, secrets.token_hex(16))
     except NegativeResponse as refusal:
         text = f"{subject} refuses a test: {str(refusal).rstrip('.')}"
-        return [ORIGINS("error", text, _remedy(refusal, origin, region)), its_clock]
+        return [ORIGINS("error", text, _remedy(refusal, origin)), its_clock]
     except OriginUnavailable as error:
         text = f"{subject} fails during a test: {client.link.traffic.trouble or error}"
-        remedy = "check the store, and any proxy in front of it"
-        return [
-            ORIGINS("error", text, remedy if region == origin.location.region else f"use the region {region}"),
-            its_clock,
-        ]
+        return [ORIGINS("error", text, "check the endpoint, the store, and any proxy in front of it"), its_clock]
     return [_check_conditions(subject, origin, found), its_clock]
 
 
@@ -94,11 +89,9 @@ def check_registry(registry: ExternalRegistry, wanted: Wanted) -> Iterator[Findi
         yield REGISTRY("ok", f"{registry.name} has {'this cluster' if record else 'no cluster yet'}")
 
 
-def _remedy(refusal: NegativeResponse, origin: Origin, region: str) -> str:
+def _remedy(refusal: NegativeResponse, origin: Origin) -> str:
     if refusal.reply.status == 404:
         return "create the bucket, or check its name"
-    if region != origin.location.region:
-        return f"use the region {region}"
     if refusal.reply.status == 503:
         return "try again when the store has less load"
     needed = "s3:ListBucket and GetObject" if origin.is_read_only else _PERMISSIONS
