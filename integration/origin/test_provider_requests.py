@@ -83,17 +83,43 @@ def test_a_conflict_that_never_ends_fails_the_probe() -> None:
         store.run(probe(store.client, "token"))
 
 
-def test_a_policy_that_requires_conditions_suits_shared_mode() -> None:
-    store = store_with([REQUIRED_CONDITIONS])
+@pytest.mark.parametrize("mode", ["shared", "write_back"])
+def test_a_policy_that_requires_conditions_passes_the_probe(mode: str) -> None:
+    store = store_with([REQUIRED_CONDITIONS], mode=mode)
     found = store.run(probe(store.client, "token"))
-    assert (found.ignored_conditions, found.merges_slashes, found.lists_in_order) == ((), False, True)
+    assert found.ignored_conditions == ("CopyObject If-Match", "CopyObject If-None-Match")
+    assert (found.merges_slashes, found.lists_in_order, found.omits_empty_folders) == (False, True, True)
+    assert not store.content.objects
 
 
-def test_a_policy_that_requires_conditions_is_named_as_the_obstacle_to_an_exclusive_mode() -> None:
+@pytest.mark.parametrize(
+    ("is_denied", "cause"),
+    [
+        (lambda it: "if-match" in it.headers, "denies PutObject with If-Match"),
+        (lambda it: "if-none-match" in it.headers, "only with If-Match"),
+        (lambda it: "?uploads" in it.url, "denies CompleteMultipartUpload"),
+    ],
+)
+def test_a_policy_that_rules_out_an_exclusive_mode_is_named(is_denied: Callable[[Any], bool], cause: str) -> None:
     store = store_with([REQUIRED_CONDITIONS], mode="write_back")
-    with pytest.raises(OriginRefused, match="only conditional writes"):
+    allow = store.deviate
+    store.deviate = lambda it: s3_error(403, "AccessDenied") if it.method != "DELETE" and is_denied(it) else allow(it)
+    with pytest.raises(OriginRefused, match=cause):
         store.run(probe(store.client, "token"))
     assert not store.content.objects
+
+
+@pytest.mark.parametrize("size_bytes", [1, 9 * 1024 * 1024])
+def test_unconditional_writes_get_a_true_condition_where_the_policy_requires_one(size_bytes: int) -> None:
+    store = store_with([REQUIRED_CONDITIONS])
+    for body in (b"a" * size_bytes, b"b" * size_bytes):
+        etag = store.run(store.bucket.put("site/k", body))
+        assert store.run(store.bucket.head("site/k")).etag == etag
+    for _ in range(2):
+        store.run(store.bucket.delete("site/k"))
+    assert not store.content.objects and not store.content.uploads
+    store.run(store.bucket.put("site/new", b"x" * size_bytes))
+    assert sum(count for (_, outcome), count in store.client.link.outcomes.items() if outcome == "refusal") == 2
 
 
 def test_an_optional_header_that_the_store_has_rejected_is_not_sent_again() -> None:

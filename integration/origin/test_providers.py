@@ -13,7 +13,7 @@ import pytest
 
 from impl.origin.client.transport import HttpRequest
 from integration.simulation.scripted import simulated
-from tracegen.amberio.cluster.origin.providers import PROFILES, ProviderStore, Rule
+from tracegen.amberio.cluster.origin.providers import PROFILES, REQUIRED_CONDITIONS, ProviderStore, Rule
 from tracegen.amberio.cluster.origin.s3 import BUCKET, location
 from tracegen.amberio.cluster.scripting import texts, xml
 from tracegen.amberio.cluster.sim.transport import respond
@@ -44,11 +44,24 @@ class Photos:
         await asyncio.sleep(30)
         return {key.removeprefix("photos/"): body for key, (_, body) in self.site.archived().items()}
 
+    def count_at_origin(self, part_of_key: str) -> int:
+        return sum(part_of_key in key for key in self.site.origin.fake_bucket.objects)
+
+    async def enable_versioning(self) -> None:
+        document = xml(VersioningConfiguration=xml(Status="Enabled")).encode()
+        await self.site.client.must(200, "PUT", "/photos?versioning", document)
+
     async def evict(self, key: str) -> None:
         await self.site.operator.call("admin:EvictCache", bucket="photos", prefix=key)
 
 
-def play(home: Path, profile: Sequence[Rule], script: Callable[[Photos], Awaitable[None]], **settings: Any) -> None:
+def play(
+    home: Path,
+    profile: Sequence[Rule],
+    script: Callable[[Photos], Awaitable[None]],
+    lifetime_s: int = 900,
+    **settings: Any,
+) -> None:
     async def attach_and_play(site: IncidentSite) -> None:
         def execute(request: StoreRequest) -> Response:
             sent = HttpRequest(request.method, request.target, request.headers, b"")
@@ -65,7 +78,9 @@ def play(home: Path, profile: Sequence[Rule], script: Callable[[Photos], Awaitab
         await site.operator.await_transfer("photos")
         await script(Photos(site, store))
 
-    simulated(attach_and_play, home, ONE, OriginShape("s3", "write_through", scope="bucket", request_lifetime_s=900))
+    simulated(
+        attach_and_play, home, ONE, OriginShape("s3", "write_through", scope="bucket", request_lifetime_s=lifetime_s)
+    )
 
 
 def crc32(body: bytes) -> dict[str, str]:
@@ -129,7 +144,24 @@ def test_an_object_that_the_origin_has_archived_is_reported_as_such_until_it_is_
     play(tmp_path, PROFILES["aws"], script, mode="write_through")
 
 
-def test_a_site_is_recovered_from_a_store_that_needs_etags_without_quotes(tmp_path: Path) -> None:
+@pytest.mark.parametrize("mode", ["write_back", "write_through"])
+def test_versions_are_shipped_and_deleted_where_a_policy_requires_conditions(mode: str, tmp_path: Path) -> None:
+    bodies = (b"1" * 200_000, b"2" * 9 * MIB, b"3")
+
+    async def script(photos: Photos) -> None:
+        await photos.enable_versioning()
+        ids = [(await photos.must(200, "PUT", "a", body)).headers[b"x-amz-version-id"].decode() for body in bodies]
+        assert (await photos.at_origin())["a"] == b"3" and photos.count_at_origin("/bodies/") == 2
+        for version in ids:
+            await photos.must(204, "DELETE", f"a?versionId={version}")
+        await asyncio.sleep(300)  # The deletions become final.
+        assert "a" not in await photos.at_origin() and photos.count_at_origin("/bodies/") == 0
+
+    play(tmp_path, [REQUIRED_CONDITIONS], script, lifetime_s=60, mode=mode)
+
+
+@pytest.mark.parametrize("profile", [PROFILES["ceph"], [REQUIRED_CONDITIONS]], ids=["bare_etags", "required"])
+def test_a_site_is_recovered_from_a_store_with_demands_on_conditions(profile: Sequence[Rule], tmp_path: Path) -> None:
     async def script(photos: Photos) -> None:
         site, place = photos.site, location(PREFIX)
         await photos.must(200, "PUT", "a", b"old")
@@ -142,7 +174,7 @@ def test_a_site_is_recovered_from_a_store_that_needs_etags_without_quotes(tmp_pa
         await photos.must(200, "PUT", "a", b"new")
         assert (await photos.at_origin())["a"] == b"new"
 
-    play(tmp_path, PROFILES["ceph"], script, mode="write_through")
+    play(tmp_path, profile, script, mode="write_through")
 
 
 @pytest.mark.parametrize("status", [301, 307, 403, 404, 407])

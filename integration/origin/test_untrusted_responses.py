@@ -78,6 +78,8 @@ class Store:
     async def send(self, request: HttpRequest) -> Arriving:
         self.requests += 1
         assert self.requests < 300, "the client does not give up"
+        if not isinstance(request.body, bytes):
+            request = replace(request, body=b"".join([piece async for piece in request.body]))
         if isinstance(result := self.deviate(request), HttpRequest):
             result = respond(self.content, result, cast(bytes, result.body), self.flaw)
         headers = {name.decode(): value.decode() for name, value in result.headers.items()}

@@ -30,6 +30,7 @@ from impl.base.errors import (
     ObjectAltered,
     ObjectRefused,
     OriginChanged,
+    OriginDenied,
     OriginError,
     OriginOutcomeUnknown,
     OriginRefused,
@@ -44,6 +45,7 @@ from impl.base.errors import (
 from impl.base.request_scope import parsed
 from impl.config.tiers import KMS
 from impl.origin.bucket.interface import (
+    ALWAYS,
     CONTENT_TYPE,
     DIGEST_NAME,
     MD5_CHARS,
@@ -84,6 +86,10 @@ _FIELDS: Final = {
 }
 """boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in a response."""
 _CONDITIONS: Final = {"IfMatch": "If-Match", "IfNoneMatch": "If-None-Match"}
+_WRITES: Final = ("PutObject", "DeleteObject", "CreateMultipartUpload", "CompleteMultipartUpload")
+_ABSENT: Final = OriginCondition(if_absent=True)
+CONDITIONS_MAX: Final = 3
+"""The maximum number of conditions that are tried in place of one unconditional write."""
 _UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": "unreadable metadata"}
 
 _UNDECODABLE: Final = (ResponseParserError, ValueError, LookupError, OverflowError, RuntimeError, TypeError)
@@ -112,6 +118,8 @@ class S3Bucket:
 
         Under KMS an ETag says nothing about the bytes, so only a checksum in the response can confirm them.
         """
+        self._conditional = set[str]()
+        """The operations that the origin has denied without a condition, and then executed with one."""
 
     async def put_object(
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
@@ -124,8 +132,7 @@ class S3Bucket:
         for _ in range(1 if WRITE in label.metadata else PUTS_MAX):
             knew_etags = self._knows_etags
             try:
-                sent = given | _described(label) | _conditions(condition)
-                etag = _etag(await self._call_with_tags("put_object", sent, label.tags))
+                etag = _etag(await self._write("put_object", given | _described(label), condition, label.tags))
                 if not knew_etags and is_md5(etag) and etag != md5:
                     await self._read_back(key, etag, body)
             except OtherBytesStored as error:
@@ -162,8 +169,7 @@ class S3Bucket:
             raise NotAtOrigin(f"the origin can have no object with this key: {error}") from error
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
-        given = {"Key": key, **_conditions(OriginCondition(if_match))}
-        await self._call("delete_object", given, missing=OriginChanged)
+        await self._write("delete_object", {"Key": key}, OriginCondition(if_match))
 
     async def list_objects(
         self, prefix: str, after: str | None, limit: int, options: ListOptions, retried: Retried
@@ -233,13 +239,9 @@ class S3Bucket:
         listed = [
             {"PartNumber": part.number, "ETag": f'"{part.etag}"', **self._checksum_field(part.sha256)} for part in parts
         ]
-        given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}, **_conditions(condition)}
+        given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}}
         try:
-            return _etag(await self._call("complete_multipart_upload", given))
-        except NotAtOrigin as error:
-            if error.reply.code == "NoSuchKey":  # If-Match has found no object; a missing upload is NoSuchUpload
-                raise OriginChanged(str(error), error.reply) from error
-            raise
+            return _etag(await self._write("complete_multipart_upload", given, condition))
         except OriginThrottled as error:
             if error.reply.code == "ConditionalRequestConflict":  # S3's reference demands a new upload after this.
                 raise NotAtOrigin(f"the upload must be begun again: {error}", error.reply) from error
@@ -308,6 +310,45 @@ class S3Bucket:
     def _checksum_field(self, sha256: str) -> dict[str, str]:
         return {"ChecksumSHA256": _base64(sha256)} if self._sends_checksums else {}
 
+    async def _write(
+        self, operation: str, given: Mapping[str, Any], condition: OriginCondition, tags: str = ""
+    ) -> Response:
+        """Send a request that creates, replaces or deletes an object.
+
+        A bucket's policy may deny all such requests that have no condition. They are then sent with one that holds.
+        """
+
+        def send(condition: OriginCondition) -> Awaitable[Response]:
+            return self._call_with_tags(operation, {**given, **_conditions(condition)}, tags)
+
+        if condition != ALWAYS:
+            return await send(condition)
+        if operation not in self._conditional:
+            with suppress(OriginDenied):
+                return await send(ALWAYS)
+        is_delete = operation == "delete_object"
+        for attempt in range(CONDITIONS_MAX):
+            # Most of these writes are for new keys.
+            condition = await self._true_condition(given["Key"]) if attempt or is_delete else _ABSENT
+            if is_delete and condition == _ABSENT:
+                return {}
+            try:
+                response = await send(condition)
+            except OriginChanged:
+                continue
+            except OriginRefused:  # The policy may have changed, so the next request begins without a condition.
+                self._conditional.discard(operation)
+                raise
+            self._conditional.add(operation)
+            return response
+        raise OriginThrottled(f"the origin's policy requires a condition, and {given['Key']} keeps changing there")
+
+    async def _true_condition(self, key: str) -> OriginCondition:
+        try:
+            return OriginCondition((await self.head_object(key)).etag)
+        except NotAtOrigin:
+            return _ABSENT
+
     async def _call_with_tags(self, operation: str, given: Mapping[str, Any], tags: str) -> Response:
         """Send a write with its tags, and repeat it without them if the origin refuses it.
 
@@ -315,12 +356,12 @@ class S3Bucket:
         """
         if tags:
             try:
-                return await self._call(operation, {**given, "Tagging": tags}, missing=OriginChanged)
+                return await self._call(operation, {**given, "Tagging": tags})
             except OriginUnusable:  # An expired key or a gateway's page says nothing about tags.
                 raise
             except OriginRefused as error:
                 log.warning("refused with tags; trying without", reason=str(error))
-        return await self._call(operation, given, missing=OriginChanged)
+        return await self._call(operation, given)
 
     async def _open(self, key: str, start: int, stop: int, if_match: str | None, version: str) -> Fetched:
         given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(OriginCondition(if_match))}
@@ -363,15 +404,8 @@ class S3Bucket:
             self._has_md5_etags = etag == md5_etag(body)
             self._knows_etags |= self._has_md5_etags
 
-    async def _call(
-        self,
-        operation: str,
-        given: Mapping[str, Any],
-        missing: type[OriginError] = NotAtOrigin,
-        *,
-        is_streamed: bool = False,
-    ) -> Response:
-        """Send a request with boto3's name and arguments, and return what boto3 would. A 404 raises `missing`."""
+    async def _call(self, operation: str, given: Mapping[str, Any], *, is_streamed: bool = False) -> Response:
+        """Send a request with boto3's name and arguments, and return what boto3 would."""
         model = service_model().operation_model(operation.title().replace("_", ""))
         rejected = self._origin.rejected_conditions  # An operator has accepted the risk of doing without them.
         left_out = [field for field, header in _CONDITIONS.items() if f"{model.name} {header}" in rejected]
@@ -380,7 +414,10 @@ class S3Bucket:
         try:
             response = await self._send(request, is_streamed=is_streamed)
         except NotAtOrigin as error:
-            raise missing(str(error), error.reply) from error
+            lacks_upload = "UploadId" in given and error.reply.code != "NoSuchKey"
+            if model.name not in _WRITES or lacks_upload:
+                raise
+            raise OriginChanged(str(error), error.reply) from error  # If-Match has found no object.
         try:
             decoded = await parsed(response.document.strip(), partial(_decode, model, response.headers))
         except Overloaded as error:  # A write has taken effect, so it must not look refused.

@@ -120,6 +120,8 @@ async def _tested(client: OriginClient, key: str) -> Origin:
     try:
         await trial.write()
         origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
+        if not origin.is_shared:
+            await trial.check_policy()
         if not origin.is_shared and not origin.exclusive_since_ms:
             origin = replace(origin, exclusive_since_ms=await trial.modified_at_ms())
         origin = replace(origin, lists_in_order=await trial.lists_in_order())
@@ -165,13 +167,25 @@ class _Trial:
             await self._call(_put(self.key, _BODY))
         except OriginDenied:
             self._creating = {"if-none-match": "*"}
-            if not await self.is_executed(_put(self.key, _BODY, self._creating)):
-                raise
-            if not self._client.origin.is_shared:
+            if await self.is_executed(_put(self.key, _BODY, self._creating)):
+                return
+            if await self._verdict("PutObject", self.key, "If-Match") == "failed":
                 raise OriginRefused(
-                    f"its policy allows only conditional writes, but an exclusive mode needs others below {RESERVED}; "
-                    "exempt that folder from the policy, or use the mode shared"
+                    "its policy allows writes only with If-Match, so no object can be created; "
+                    "allow If-None-Match as well, or attach it read-only"
                 ) from None
+            raise
+
+    async def check_policy(self) -> None:
+        """Raise OriginRefused if the bucket's policy requires conditions, and denies one that shipments need."""
+        for operation in ("PutObject", "CompleteMultipartUpload") if self._creating else ():
+            for header in ("If-None-Match", "If-Match"):
+                if await self._verdict(operation, self.key, header) == "denied":
+                    raise OriginRefused(
+                        f"its policy requires conditional writes, but denies {operation} with {header}, which an "
+                        "exclusive mode needs; allow both If-Match and If-None-Match, exempt the parts of uploads with "
+                        "s3:ObjectCreationOperation, or use the mode shared"
+                    )
 
     async def modified_at_ms(self) -> int:
         """Return the Last-Modified of the test object, or the local time if the origin reports none.
@@ -192,9 +206,9 @@ class _Trial:
 
     async def omits_empty_folders(self) -> bool:
         """Return whether a folder leaves a list with its last object. Call this after `lists_in_order`."""
-        with suppress(OriginRefused):
-            is_deleted = await self.is_executed(OriginRequest("DELETE", self._folder + "a/b"))
-            return is_deleted and await self._listed({"delimiter": "/"}) == ["a.b", "b"]
+        with suppress(OriginRefused, NotAtOrigin, OriginChanged):
+            await self._delete(self._folder + "a/b")
+            return await self._listed({"delimiter": "/"}) == ["a.b", "b"]
         return False
 
     async def keeps_keys_apart(self) -> bool:
@@ -276,13 +290,22 @@ class _Trial:
     async def clean_up(self) -> None:
         for key, version in list(self._written):
             try:
-                response = await self._call(OriginRequest("DELETE", key, {"versionId": version} if version else {}))
+                response = await self._delete(key, version)
                 if not version and response.headers.get("x-amz-delete-marker") == "true":  # Versioning is suspended.
                     await self._call(OriginRequest("DELETE", key, {"versionId": "null"}))
             except OriginThrottled:  # The retries of each further key would take as long.
                 return
             except AmberioError:  # The key may not delete, or the bucket has a default retention.
                 continue
+
+    async def _delete(self, key: str, version: str = "") -> OriginResponse:
+        """Delete an object or a version of the test, with a condition if the origin denies a delete without one."""
+        try:
+            return await self._call(OriginRequest("DELETE", key, {"versionId": version} if version else {}))
+        except OriginDenied:
+            if version or key not in self._etags:
+                raise
+        return await self._call(OriginRequest("DELETE", key, headers={"if-match": f'"{self._etags[key]}"'}))
 
     async def _listed(self, arguments: dict[str, str]) -> list[str]:
         """Return the names in the test's folder, in the origin's order."""

@@ -99,7 +99,12 @@ def delete_ignores_if_match(_: ProviderStore, request: StoreRequest, execute: Ex
 
 
 def policy_requires_conditions(_: ProviderStore, request: StoreRequest, __: Execute) -> Response | None:
-    return s3_error(403, "AccessDenied") if _creates_object(request) and not _is_conditional(request) else None
+    """The policy denies each write and delete without a condition. A copy is impossible even with one."""
+    if not (_creates_object(request) or (request.method == "DELETE" and not _query(request))):
+        return None
+    if not _is_conditional(request):
+        return s3_error(403, "AccessDenied")
+    return s3_error(501, "NotImplemented") if "x-amz-copy-source" in request.headers else None
 
 
 def two_digests_are_refused(_: ProviderStore, request: StoreRequest, __: Execute) -> Response | None:
@@ -196,7 +201,9 @@ PROFILES: Final[Mapping[str, Sequence[Rule]]] = {
     "s3proxy": (Rule(unknown_headers_are_refused, "gaul/s3proxy, S3ProxyHandler.java and AwsHttpHeaders.java"),),
 }
 """The rules of each provider, for a bucket with the default settings."""
-REQUIRED_CONDITIONS: Final = Rule(policy_requires_conditions, "S3 user guide, conditional-writes-enforce")
+REQUIRED_CONDITIONS: Final = Rule(
+    policy_requires_conditions, "S3 user guide, conditional-writes-enforce and conditional-delete-enforce"
+)
 NO_KMS_DECRYPT: Final = Rule(checksum_needs_kms_decrypt, "S3 API reference, HeadObject, x-amz-checksum-mode")
 
 
