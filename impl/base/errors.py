@@ -562,7 +562,7 @@ class ObjectArchived(OriginDenied):
     """The origin has moved the object to an archival storage class, from which it cannot be read."""
 
     code, status = "ObjectArchived", 403
-    remedy = "Restore the object at the origin ([archived objects](../operate/providers.md#archived-objects))."
+    remedy = "Send RestoreObject first ([archived objects](../operate/providers.md#archived-objects))."
 
 
 class Fenced(OriginRefused):

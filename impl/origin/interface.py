@@ -1,6 +1,6 @@
 """Exclusive origins as the services and the APIs see them: their interfaces, and the values that these return."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Literal, Protocol, Self
 
 import msgspec
@@ -119,9 +119,34 @@ class ShippingOperations(Protocol):
         """Return this node's shipping state for up to `limit` paths with a prefix, beginning after `after`."""
 
 
+class ArchiveOperations(Protocol):
+    """The operations on bodies that an origin has moved to a storage class which needs a restore, such as GLACIER.
+
+    `version_id` is the id that a client has named, or "" for the current version. `head` is that version.
+    """
+
+    def note(self, path: str, version_id: str) -> None:
+        """Remember on this node that a read has raised ObjectArchived."""
+
+    async def state(self, path: str, version_id: str, head: Head) -> Mapping[str, str]:
+        """Return the origin's headers about a version's storage class and restore, if it is known to be archived.
+
+        Any other version costs no request. The result is also empty if the origin fails.
+        """
+
+    async def restore(self, path: str, version_id: str, head: Head | None, document: bytes) -> int | None:
+        """Pass the document of a RestoreObject on to the origin, and return the status of its response.
+
+        `head` is None if the object cannot even be looked up until it is restored. Returns None if the origin has not
+        archived the body. Raises OriginReadOnly, or an OriginError that the client gets as the origin has sent it.
+        """
+
+
 class ColdTier(Protocol):
     """The operations with which lifecycle transitions move bodies from the cluster's disks to an origin."""
 
+    @property
+    def archived(self) -> ArchiveOperations: ...
     @property
     def evicts(self) -> bool:
         """Whether `archive.evict` is set, which allows evicting the bodies that the default origin has."""

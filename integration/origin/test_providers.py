@@ -8,12 +8,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
 from impl.origin.client.transport import HttpRequest
 from integration.simulation.scripted import simulated
-from tracegen.amberio.cluster.origin.providers import PROFILES, REQUIRED_CONDITIONS, ProviderStore, Rule
+from tracegen.amberio.cluster.origin.providers import PROFILES, REQUIRED_CONDITIONS, RESTORE_S, ProviderStore, Rule
 from tracegen.amberio.cluster.origin.s3 import BUCKET, location
 from tracegen.amberio.cluster.scripting import texts, xml
 from tracegen.amberio.cluster.sim.transport import respond
@@ -26,6 +27,8 @@ from tracegen.core.cluster import ExistingObject, Response
 PREFIX = f"{KEY_PREFIX}photos/"
 MIB = 1024 * 1024
 COMPRESSED = gzip.compress(b"a line of a log\n" * 500)
+RESTORE = xml(RestoreRequest=xml(Days=1)).encode()
+WITH_KEY = {"x-amz-server-side-encryption": "AES256"}
 UNSAFE = ("minio", "aws_before_september_2025")
 """The profiles that do not check all conditions of shipments."""
 
@@ -36,6 +39,8 @@ class Photos:
 
     site: IncidentSite
     store: ProviderStore
+    requests: list[str]
+    """The URLs of the requests to the store."""
 
     async def must(self, status: int, method: str, key: str, body: bytes = b"", **headers: str) -> Response:
         return await self.site.client.must(status, method, f"/photos/{key}", body, **headers)
@@ -46,6 +51,23 @@ class Photos:
 
     def count_at_origin(self, part_of_key: str) -> int:
         return sum(part_of_key in key for key in self.site.origin.fake_bucket.objects)
+
+    def archive(self, bytes_min: int) -> None:
+        """Archive all objects of at least this size, as a lifecycle rule of the origin does."""
+        held = self.site.origin.objects().items()
+        self.store.archived |= {f"/{BUCKET}/{quote(key)}" for key, (_, body) in held if len(body) >= bytes_min}
+
+    async def archive_state(self, key: str) -> tuple[bytes | None, bytes | None]:
+        headers = (await self.must(200, "HEAD", key)).headers
+        return headers.get(b"x-amz-storage-class"), headers.get(b"x-amz-restore")
+
+    async def lose_and_recover_site(self) -> None:
+        site, place = self.site, location(PREFIX)
+        await site.operator.call("admin:SaveCheckpoint")
+        await site.deployment.lose_site()
+        site.operator.configure({"site": {"endpoint": place["endpoint_url"]}})
+        await site.operator.recover_site(place["url"])
+        await site.operator.await_health("n1")
 
     async def enable_versioning(self) -> None:
         document = xml(VersioningConfiguration=xml(Status="Enabled")).encode()
@@ -68,15 +90,17 @@ def play(
             return respond(site.origin.fake_bucket, sent, request.body)
 
         async def serve(request: HttpRequest, body: bytes) -> Response:
+            requests.append(request.url)
             return store.respond(StoreRequest(request.method, request.url, request.headers, body))
 
+        requests: list[str] = []
         store = ProviderStore(profile, execute, asyncio.get_running_loop().time)
         site.cluster.transports["n1"].serve = serve
         site.origin.hold([ExistingObject(PREFIX + "log", COMPRESSED, "text/plain", {"content-encoding": "gzip"})])
         await site.operator.reconfigure({"recovery": {"enabled": True}})  # This adds the fence and the checkpoint.
         await site.operator.attach("photos", **location(PREFIX), **settings)
         await site.operator.await_transfer("photos")
-        await script(Photos(site, store))
+        await script(Photos(site, store, requests))
 
     simulated(
         attach_and_play, home, ONE, OriginShape("s3", "write_through", scope="bucket", request_lifetime_s=lifetime_s)
@@ -130,18 +154,71 @@ def test_objects_are_written_replaced_read_listed_and_deleted(provider: str, mod
     play(tmp_path, PROFILES[provider], script, mode=mode, **unsafe)
 
 
-def test_an_object_that_the_origin_has_archived_is_reported_as_such_until_it_is_restored(tmp_path: Path) -> None:
+@pytest.mark.parametrize("kind", ["own", "foreign", "transitioned", "recovered", "current_version", "older_version"])
+def test_an_object_that_the_origin_has_archived_is_restored_through_the_cluster(kind: str, tmp_path: Path) -> None:
     body = b"x" * 200_000
 
     async def script(photos: Photos) -> None:
-        await photos.must(200, "PUT", "old", body)
-        await photos.evict("old")
-        photos.store.archived.add(f"/{BUCKET}/{PREFIX}old")
-        assert texts(await photos.must(403, "GET", "old"), "Code") == ["InvalidObjectState"]
-        photos.store.archived.clear()
-        assert (await photos.must(200, "GET", "old")).body == body
+        target = "old?"
+        if kind.endswith("version"):
+            await photos.enable_versioning()
+        if kind == "foreign":
+            photos.site.origin.hold([ExistingObject(PREFIX + "old", body, "text/plain", {})])
+        else:
+            written = await photos.must(200, "PUT", "old", body, **(WITH_KEY if kind == "recovered" else {}))
+        if kind == "transitioned":
+            transition = xml(Transition=xml(Date="2020-01-01T00:00:00Z", StorageClass="STANDARD_IA"))
+            rules = xml(LifecycleConfiguration=xml(Rule=xml(Filter=xml(Prefix="old"), Status="Enabled") + transition))
+            await photos.site.client.must(200, "PUT", "/photos?lifecycle", rules.encode())
+            await photos.site.operator.reconfigure({"s3": {"rules": {"lifecycle_every_s": 30}}})
+            await asyncio.sleep(60)
+            assert await photos.archive_state(target) == (b"STANDARD_IA", None)
+        if kind == "older_version":
+            target += f"versionId={written.headers[b'x-amz-version-id'].decode()}"
+            await photos.must(200, "PUT", "old", b"newer")
+        for _ in range(2):  # The body is evicted once its shipment is final, and the register some time later.
+            await asyncio.sleep(200)
+            await photos.evict("old")
+        photos.archive(len(body))
+        if kind == "recovered":
+            await photos.lose_and_recover_site()
 
-    play(tmp_path, PROFILES["aws"], script, mode="write_through")
+        assert texts(await photos.must(403, "GET", target), "Code") == ["InvalidObjectState"]
+        if kind == "recovered":  # The metadata of an encrypted object is at the end of its body.
+            await photos.must(403, "HEAD", target)
+        else:
+            assert await photos.archive_state(target) == (b"GLACIER", None)
+        assert texts(await photos.site.client.must(200, "GET", "/photos?list-type=2"), "Key") == ["log", "old"]
+        await photos.must(202, "POST", f"{target}&restore", RESTORE)
+        again = await photos.must(409, "POST", f"{target}&restore", RESTORE)
+        assert texts(again, "Code") == ["RestoreAlreadyInProgress"]
+        if kind != "recovered":
+            assert await photos.archive_state(target) == (b"GLACIER", b'ongoing-request="true"')
+        await asyncio.sleep(RESTORE_S)
+        assert await photos.archive_state(target) == (b"GLACIER", b'ongoing-request="false"')
+        # The cluster's own restore of a transitioned object has been impossible until now.
+        await photos.must(202 if kind == "transitioned" else 200, "POST", f"{target}&restore", RESTORE)
+        assert (await photos.must(200, "GET", target)).body == body
+
+    play(tmp_path, PROFILES["aws"], script, lifetime_s=60, mode="write_through")
+
+
+def test_only_the_head_of_an_archived_object_asks_the_origin(tmp_path: Path) -> None:
+    async def script(photos: Photos) -> None:
+        photos.site.origin.hold([ExistingObject(PREFIX + "cold", b"x" * 200_000, "text/plain", {})])
+        photos.archive(200_000)
+        await photos.must(200, "PUT", "own", b"x" * 100_000)
+        await asyncio.sleep(200)
+        await photos.evict("own")
+        assert texts(await photos.must(403, "POST", "own?restore", RESTORE), "Code") == ["InvalidObjectState"]
+        for key, expected in (("log", 0), ("own", 0), ("cold", 1)):
+            await photos.must(200, "HEAD", key)
+            photos.requests.clear()
+            await photos.must(200, "HEAD", key)
+            assert sum(url.endswith(key) for url in photos.requests) == expected
+        assert not photos.store.restored_s
+
+    play(tmp_path, PROFILES["aws"], script, lifetime_s=60, mode="write_through")
 
 
 @pytest.mark.parametrize("mode", ["write_back", "write_through"])
@@ -163,13 +240,8 @@ def test_versions_are_shipped_and_deleted_where_a_policy_requires_conditions(mod
 @pytest.mark.parametrize("profile", [PROFILES["ceph"], [REQUIRED_CONDITIONS]], ids=["bare_etags", "required"])
 def test_a_site_is_recovered_from_a_store_with_demands_on_conditions(profile: Sequence[Rule], tmp_path: Path) -> None:
     async def script(photos: Photos) -> None:
-        site, place = photos.site, location(PREFIX)
         await photos.must(200, "PUT", "a", b"old")
-        await site.operator.call("admin:SaveCheckpoint")
-        await site.deployment.lose_site()
-        site.operator.configure({"site": {"endpoint": place["endpoint_url"]}})
-        await site.operator.recover_site(place["url"])
-        await site.operator.await_health("n1")
+        await photos.lose_and_recover_site()
         assert (await photos.must(200, "GET", "a")).body == b"old"
         await photos.must(200, "PUT", "a", b"new")
         assert (await photos.at_origin())["a"] == b"new"

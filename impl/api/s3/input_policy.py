@@ -71,7 +71,8 @@ SMALL_TRANSITIONS: Final = InputPolicy(
 )
 RESTORE_QUERIES: Final = InputPolicy(("Type/*", "SelectParameters/*", "OutputLocation/*"), "a restore runs no query")
 RESTORE_TIERS: Final = InputPolicy(
-    ("Tier", "GlacierJobParameters/Tier", "Description"), "a restore completes immediately"
+    ("Tier", "GlacierJobParameters/Tier", "Description"),
+    "a restore completes immediately, unless the origin has archived the object and gets the request",
 )
 EVENT_BRIDGE: Final = InputPolicy(("EventBridgeConfiguration/*",), "events go to the operator's targets only")
 TEST_EVENTS: Final = InputPolicy(("x-amz-skip-destination-validation",), "no test event is sent")

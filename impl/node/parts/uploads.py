@@ -25,6 +25,7 @@ from impl.base.errors import (
     NoQuorum,
     NotAtOrigin,
     NotReady,
+    ObjectArchived,
     OriginCorrupted,
     OriginError,
     ReplacedMeanwhile,
@@ -322,7 +323,7 @@ class Uploads:
         """Return the verified bytes of a part from the local disk, or else from another replica or `source`.
 
         A replica also stores a part that it has fetched. A failure to do so is ignored unless `must_keep` is true.
-        Raises ChecksumMismatch if the part is lost, and NoQuorum if it may still exist.
+        Raises ChecksumMismatch if the part is lost, ObjectArchived if it needs a restore, and otherwise NoQuorum.
         """
         group = self._groups[slot]
         reasons = []
@@ -357,6 +358,8 @@ class Uploads:
                 else:
                     await self._keep(slot, group, ref, [part])
                 return part
+            except ObjectArchived:
+                raise
             except OriginError as error:
                 is_lost = is_lost and isinstance(error, NotAtOrigin | OriginCorrupted)
                 reasons.append(f"the origin: {error}")

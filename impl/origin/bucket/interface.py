@@ -143,6 +143,8 @@ class OriginObject(msgspec.Struct, frozen=True):
     """The origin's server-side encryption and any KMS key id after a space, as in ORIGIN_ENCRYPTION, or ""."""
     unread: tuple[str, ...] = ()
     """The names, for messages, of properties that the origin reports and that no other field holds."""
+    archive_headers: dict[str, str] = {}
+    """The headers x-amz-restore and x-amz-archive-status, if the origin has sent them."""
 
 
 @dataclass(frozen=True)

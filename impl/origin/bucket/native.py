@@ -39,7 +39,7 @@ class NativeVersion(msgspec.Struct, frozen=True):
 
 
 class NativeRequests(Protocol):
-    """The S3 requests for an origin's own versioning and object lock. They raise the errors of `OriginBucket`."""
+    """The S3 requests for an origin's own versions, locks and restores. They raise the errors of `OriginBucket`."""
 
     async def get_versioning(self) -> bool: ...
 
@@ -50,7 +50,7 @@ class NativeRequests(Protocol):
         ...
 
     async def list_versions(self, prefix: str) -> list[NativeVersion]:
-        """Return the versions and delete markers below a prefix, from only the first page of ListObjectVersions."""
+        """Return the versions and delete markers below a prefix."""
         ...
 
     async def delete_version(self, key: str, version: str) -> None:
@@ -60,6 +60,10 @@ class NativeRequests(Protocol):
     async def put_retention(self, key: str, version: str, lock: ObjectLock, bypass: bool) -> None: ...
 
     async def put_hold(self, key: str, version: str, is_on: bool) -> None: ...
+
+    async def restore_object(self, key: str, version: str, document: bytes) -> int:
+        """Relay a client's RestoreObject, and return the status: 202, or 200 if the object is already restored."""
+        ...
 
 
 async def read_features(native: NativeRequests | None, prefix: str, probe: Probe) -> NativeFeatures:

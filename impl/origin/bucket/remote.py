@@ -389,6 +389,9 @@ class _Native:
     async def put_hold(self, key: str, version: str, is_on: bool) -> None:
         await self._ask("put_lock", partial(self._bucket.put_hold, key, version, is_on))
 
+    async def restore_object(self, key: str, version: str, document: bytes) -> int:
+        return await self._ask("restore_object", partial(self._bucket.restore_object, key, version, document))
+
 
 class _OpenResponse:
     """The response that a read is receiving, if any, in chunks of at least `chunk_bytes`."""

@@ -90,6 +90,7 @@ _WRITES: Final = ("PutObject", "DeleteObject", "CreateMultipartUpload", "Complet
 _ABSENT: Final = OriginCondition(if_absent=True)
 CONDITIONS_MAX: Final = 3
 """The maximum number of conditions that are tried in place of one unconditional write."""
+_ARCHIVE_FIELDS: Final = {"x-amz-restore": "Restore", "x-amz-archive-status": "ArchiveStatus"}
 _UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": "unreadable metadata"}
 
 _UNDECODABLE: Final = (ResponseParserError, ValueError, LookupError, OverflowError, RuntimeError, TypeError)
@@ -299,6 +300,11 @@ class S3Bucket:
     async def put_hold(self, key: str, version: str, is_on: bool) -> None:
         hold = {"Status": "ON" if is_on else "OFF"}
         await self._call("put_object_legal_hold", {"Key": key, "LegalHold": hold, **_version_field(version)})
+
+    async def restore_object(self, key: str, version: str, document: bytes) -> int:
+        query = {"restore": ""} | ({"versionId": version} if version else {})
+        request = OriginRequest("POST", key, query, content_md5(document), document)
+        return (await self._send(request, is_streamed=False)).status
 
     async def close(self) -> None:
         """Do nothing: the connections belong to the transport, which all origins of a node share."""
@@ -567,6 +573,11 @@ def _object_in(key: str, response: Response) -> OriginObject:
         storage_class=_class(response.get("StorageClass", "")),
         encryption=f"{response.get('ServerSideEncryption', '')} {response.get('SSEKMSKeyId', '')}".strip(),
         unread=tuple(name for field, name in _UNREAD.items() if response.get(field)),
+        archive_headers={
+            name: response[field]
+            for name, field in _ARCHIVE_FIELDS.items()
+            if re.fullmatch("[ -~]{1,100}", response.get(field, ""))
+        },
     )
 
 

@@ -334,7 +334,7 @@ def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], d
     # the message of a denial may name the cluster's credentials
     message = "" if kind in (OriginDenied, OriginUnusable) or status == 403 else text_of("Message", document)
     if kind is ObjectArchived:
-        message = "the object is in an archival storage class at the origin; restore it there"
+        message = "the object is in an archival storage class at the origin; send RestoreObject first"
     if region := text_of("Region", document):
         headers = {BUCKET_REGION: region, **headers}
     if status < 400:

@@ -23,7 +23,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.base import concurrency
-from impl.base.errors import InvalidArgument, ObjectRefused, OriginUnavailable
+from impl.base.errors import InvalidArgument, ObjectArchived, ObjectRefused, OriginUnavailable
 from impl.base.model import (
     BUCKETS_START,
     SYSTEM_START,
@@ -338,9 +338,11 @@ class Overlay:
             batch = left[first : first + size]
             lookups = (self._lookup.listed(entries[path][0], path) for path in batch)
             for path, head in zip(batch, await asyncio.gather(*lookups, return_exceptions=True), strict=True):
-                if isinstance(head, BaseException):
+                if isinstance(head, ObjectArchived) and is_abridged:  # Its envelope is unreadable until a restore.
+                    heads[path] = _abridged(entries[path][1])
+                elif isinstance(head, BaseException):
                     raise head
-                if head is not None:
+                elif head is not None:
                     heads[path] = replace(head, body=None)
         return heads
 

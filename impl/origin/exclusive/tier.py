@@ -11,6 +11,7 @@ from typing import Final
 from impl.base.errors import (
     Fenced,
     NotAtOrigin,
+    ObjectArchived,
     ObjectRefused,
     OriginChanged,
     OriginError,
@@ -543,7 +544,7 @@ class OriginMonitor:
 
     def failed(self, error: OriginError) -> None:
         """Record that a request got no response, or that the origin refuses all requests."""
-        if isinstance(error, Fenced):  # it answers, and the fence reports this
+        if isinstance(error, Fenced | ObjectArchived):  # The origin itself works.
             return
         self.has_failed = True
         if isinstance(error, OriginUnavailable):

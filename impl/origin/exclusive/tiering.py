@@ -53,6 +53,7 @@ from impl.node.versions.loading import VersionLoader
 from impl.origin.bucket import labels
 from impl.origin.definition import ALL_BUCKETS
 from impl.origin.disk.store import CacheStore
+from impl.origin.exclusive.archived import ArchivedBodies
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.conflicts import Conflicts
 from impl.origin.exclusive.discovery import Discovery
@@ -167,6 +168,7 @@ class Tiering(Job):
         self.limit = limit = CacheLimit(context, resolver, confirmation, rows, lister, files)
         self.bodies = ObjectBodies(settings, paged, self.conflicts, limit)
         self.restorer = restorer_with(self.bodies)
+        self.archived = ArchivedBodies(settings, resolver, lookup, self.writer)
 
         self._backlog = context.store.registers.backlog
         self._registers = context.store.registers

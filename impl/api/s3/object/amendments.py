@@ -7,6 +7,8 @@ changed in between. The version's bytes, etag and time stay the same, and so do 
 from collections.abc import Callable
 from typing import Final
 
+from msgspec.structs import replace
+
 from impl.access.acl import PRIVATE
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
@@ -15,9 +17,9 @@ from impl.api.s3.object import objects
 from impl.api.s3.wire import acls, metadata
 from impl.api.s3.wire.metadata import OBJECT_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import RestoreRequest, Tagging
-from impl.base.errors import ForeignObject, Overloaded
+from impl.base.errors import ForeignObject, ObjectArchived, Overloaded
 from impl.base.model import Attributes, Head, version_path, with_attribute
-from impl.base.s3_errors import InvalidArgument, InvalidObjectState
+from impl.base.s3_errors import InvalidArgument, InvalidObjectState, MalformedXML
 from impl.protocol.operations import Condition
 from impl.protocol.tiering import EVICT_AFTER, evict_after_ms
 from impl.services.objects.versions import as_first_written, id_of
@@ -66,19 +68,37 @@ async def delete_tags(call: S3Call) -> Response:
 
 
 async def restore(call: S3Call) -> Response:
-    """Serve RestoreObject, which brings a transitioned object's body back to the disks for some days.
+    """Serve RestoreObject for an object that the cluster has transitioned, or that its origin has archived.
+
+    In the second case, the request is passed on to the origin, and so is its response to the client.
+
+    Raises:
+        InvalidObjectState: The object is neither transitioned nor archived.
+    """
+    call = replace(call, read_ahead=await call.document())
+    days, version = (await call.read(RestoreRequest)).days, None
+    if days is not None and not 1 <= days <= RESTORE_DAYS_MAX:
+        raise InvalidArgument(f"Days is {days}; use 1 to {RESTORE_DAYS_MAX}", ArgumentName="Days")
+    try:
+        version = await objects.requested_version(call)
+        return await _restore_to_disks(call, version, days)
+    except (InvalidObjectState, ObjectArchived, ForeignObject):
+        cold, version_id = call.node.cold_tier, call.arguments.get("versionId", "")
+        if cold and (status := await cold.archived.restore(call.path, version_id, version, await call.document())):
+            return Response(status)
+        raise
+
+
+async def _restore_to_disks(call: S3Call, version: Head, days: int | None) -> Response:
+    """Bring a transitioned object's body back to the disks for some days.
 
     Unlike in S3, such an object can always be read from the origin, and the restore is complete when the response is
     sent. The status is 202, or 200 if the object was already restored and only gets a new expiry date.
-
-    Raises:
-        InvalidObjectState: The object has not been transitioned.
     """
-    days = (await call.read(RestoreRequest)).days
-    if not 1 <= days <= RESTORE_DAYS_MAX:
-        raise InvalidArgument(f"Days is {days}; use 1 to {RESTORE_DAYS_MAX}", ArgumentName="Days")
-    version, now_ms = await objects.requested_version(call), call.node.quorum_time().latest_ms
+    now_ms = call.node.quorum_time().latest_ms
     was_restored = _restored_until_ms(version.attributes) > now_ms
+    if days is None:
+        raise MalformedXML("RestoreRequest needs the element Days")
     head = await call.head(call.path)
     if version.is_indexed:
         await call.node.restore(version_path(call.path, version.version))

@@ -20,6 +20,7 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
+from impl.base.errors import ObjectArchived
 from impl.base.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
 from impl.base.requester import note_copy_source
 from impl.base.s3_errors import (
@@ -140,11 +141,20 @@ async def write(
 
 async def get(call: S3Call) -> Response:
     """Serve GetObject or HeadObject, with support for versions, conditions, ranges and part numbers."""
+    try:
+        return await _get(call)
+    except ObjectArchived:
+        if (cold := call.node.cold_tier) is not None:
+            cold.archived.note(call.path, call.arguments.get("versionId", ""))
+        raise
+
+
+async def _get(call: S3Call) -> Response:
     if "partNumber" not in call.arguments:
         note_object_read(call.request)
     if call.found.origin is not None:  # before the lookup, so that a read that fails counts too
         call.backend.cache.traffic(call.bucket).count(reads=1)
-    head = await requested_version(call)
+    head = version = await requested_version(call)
     headers = call.headers
     about: HeaderPairs = (("ETag", f'"{head.etag}"'), ("Last-Modified", http_time(head.modified_ms)))
     about += versions.headers_of_head(call.found, head)
@@ -166,6 +176,8 @@ async def get(call: S3Call) -> Response:
         if name != metadata.TAGGING_COUNT or _may_read_tags(call, head):
             content_headers[titled(name)] = value if call.request.is_grpc else metadata.http_value(name, value)
     content_headers |= overridden(call) | state_headers.of_read(call, head)
+    if call.request.method == "HEAD" and (cold := call.node.cold_tier) is not None:
+        content_headers.update(await cold.archived.state(call.path, call.arguments.get("versionId", ""), version))
     if parts:
         content_headers["x-amz-mp-parts-count"] = str(parts)
         content_headers.update(_checksum_of_part(call, head))

@@ -247,14 +247,14 @@ class ServerSideEncryptionConfiguration(Element, frozen=True):
 
 
 class GlacierJobParameters(Element, frozen=True):
-    """The retrieval tier that a restore asks for. It has no effect, because all tiers are equally fast here."""
+    """The retrieval tier that a restore asks for. It matters only to an origin that has archived the object."""
 
     tier: Literal["Standard", "Bulk", "Expedited"] | None = None
 
 
 class RestoreRequest(GlacierJobParameters, frozen=True, kw_only=True):
-    """The body of RestoreObject. `days` is how long the restored body stays on the cluster's disks."""
+    """The body of RestoreObject. `days` is how long the body stays restored. S3 Intelligent-Tiering takes none."""
 
-    days: int
+    days: int | None = None
     description: str | None = None
     glacier_job_parameters: GlacierJobParameters | None = None

@@ -6,6 +6,7 @@ describe, so passing under it is no test of the real provider.
 """
 
 import gzip
+import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -18,6 +19,8 @@ from tracegen.core.cluster import Response
 
 Execute = Callable[[StoreRequest], Response]
 """A function that passes a request on to the remaining rules and the store."""
+RESTORE_S: Final = 60.0
+"""The duration of a restore. A real one takes minutes or hours."""
 _CHECKSUM: Final = ("x-amz-checksum-crc", "x-amz-checksum-sha", "x-amz-trailer")
 _KNOWN_TO_S3PROXY: Final = (
     *("x-amz-acl", "x-amz-api-version", "x-amz-checksum-algorithm", "x-amz-checksum-crc64nvme", "x-amz-content-sha256"),
@@ -34,6 +37,7 @@ class ProviderStore:
         archived: The paths of the objects that a lifecycle rule has moved to an archival storage class.
         changed_s: The time of the last change of each path.
         conflicts: The id of the upload that has met a conflict, by its path.
+        restored_s: The time at which the restore of an archived object ends, by its path.
     """
 
     def __init__(self, profile: "Sequence[Rule]", execute: Execute, now_s: Callable[[], float]) -> None:
@@ -41,6 +45,7 @@ class ProviderStore:
         self.archived: set[str] = set()
         self.changed_s: dict[str, float] = {}
         self.conflicts: dict[str, str] = {}
+        self.restored_s: dict[str, float] = {}
         self.now_s = now_s
         self._profile = profile
         self._execute = execute
@@ -79,9 +84,25 @@ def completion_fails_after_200(_: ProviderStore, request: StoreRequest, execute:
     return Response(200, {b"content-length": b"%d" % len(body)}, body)
 
 
-def archived_object_is_unreadable(store: ProviderStore, request: StoreRequest, _: Execute) -> Response | None:
-    is_archived = request.method == "GET" and not _query(request) and _path(request) in store.archived
-    return s3_error(403, "InvalidObjectState") if is_archived else None
+def archived_object_needs_restore(store: ProviderStore, request: StoreRequest, execute: Execute) -> Response | None:
+    """An archived object can be read only RESTORE_S after a RestoreObject. Any other object cannot be restored."""
+    path, query = _path(request), _query(request).keys() - {"versionId"}
+    if path not in store.archived:
+        return s3_error(403, "InvalidObjectState") if "restore" in query else None
+    is_restored = store.now_s() >= store.restored_s.get(path, math.inf)
+    if "restore" in query:
+        if path in store.restored_s:
+            return Response(200, {}, b"") if is_restored else s3_error(409, "RestoreAlreadyInProgress")
+        store.restored_s[path] = store.now_s() + RESTORE_S
+        return Response(202, {}, b"")
+    if query or request.method not in ("GET", "HEAD"):
+        return None
+    if request.method == "GET" and not is_restored:
+        return s3_error(403, "InvalidObjectState")
+    headers = {**(response := execute(request)).headers, b"x-amz-storage-class": b"GLACIER"}
+    if path in store.restored_s:
+        headers[b"x-amz-restore"] = b'ongoing-request="false"' if is_restored else b'ongoing-request="true"'
+    return Response(response.status, headers, response.body)
 
 
 def checksum_needs_kms_decrypt(_: ProviderStore, request: StoreRequest, __: Execute) -> Response | None:
@@ -175,7 +196,7 @@ def unknown_headers_are_refused(_: ProviderStore, request: StoreRequest, __: Exe
 _AWS: Final = (
     Rule(completion_fails_after_200, "S3 API reference, CompleteMultipartUpload"),
     Rule(conflict_ends_an_upload, "S3 API reference, CompleteMultipartUpload, If-Match and If-None-Match"),
-    Rule(archived_object_is_unreadable, "S3 API reference, GetObject, InvalidObjectState"),
+    Rule(archived_object_needs_restore, "S3 API reference, GetObject, HeadObject and RestoreObject"),
 )
 PROFILES: Final[Mapping[str, Sequence[Rule]]] = {
     "aws": _AWS,
