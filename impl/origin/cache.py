@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -29,6 +30,7 @@ from impl.origin.pages import calls
 from impl.origin.pages.blocks import Blocks, FetchRange, Pieces, fetch_range
 from impl.origin.pages.calls import CacheCall, CacheCalls
 from impl.origin.pages.pages import Pages
+from impl.origin.pages.ranges import Ranges
 from impl.origin.pages.written import ProvisionalItems, WrittenPages
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.lookups import Lookups
@@ -62,12 +64,14 @@ class Cache(Job):
         self._provisional = ProvisionalItems(self.pages, store)
         self.written = WrittenPages(self._provisional, origins, context.random)
         advanced = context.settings.advanced
-        self.blocks = blocks = Blocks(store, self._calls, self._fetch, self._downloads, advanced, context.tracer)
+        blocks_with = partial(Blocks, store, self._calls, self._fetch, self._downloads, advanced, context.tracer)
+        self._ranges = Ranges(blocks_with, self._downloads, advanced)
+        self.blocks = self._ranges.whole
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
         self.trace = trace = IndexTrace(events, context.random)
         self.index = Index(Terms(context, registers), self._calls, trace, context.random)
         self.replica = IndexReplica(store, trace, context.clock, context.random, advanced)
-        misses = Misses(context.topology.node_id, blocks, self.pages)
+        misses = Misses(context.topology.node_id, self._ranges, self.pages)
         self._lookups = Lookups(self.index, self._calls, origins, misses, context.clock)
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
@@ -122,13 +126,13 @@ class Cache(Job):
     async def _respond_about_pages(self, call: calls.PagesCall) -> object:
         match call:
             case calls.ReadPages():
-                return await self.blocks.read(call)
+                return await self._ranges.read(call)
             case calls.PeekPages():
                 return await self.blocks.peek(call)
             case calls.DropPages():
-                await self.blocks.drop(call)
+                await self._ranges.drop(call)
             case calls.PutPages():
-                await self.blocks.put(call)
+                await self._ranges.put(call)
             case _:
                 return await self._provisional.respond(call)
         return None

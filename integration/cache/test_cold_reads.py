@@ -241,3 +241,63 @@ def test_a_silent_origin_costs_one_timeout_whichever_node_makes_the_lookup(tmp_p
         assert max(times_s) < min(times_s) + 5
 
     simulate(script, tmp_path, origin=USUAL)
+
+
+ACCESS_PATTERNS: Final = {
+    "a column of a table": [range(at, at + 125_000) for at in range(4, 2_000_000, 250_000)],
+    "scattered records": [range(at, at + 16 * KIB) for at in range(3_000_001, 0, -200_003)],
+    "a member of a zip": [range(2_999_000, 3_020_000), *map(range, (700, 730, 760), (730, 760, 300_000))],
+}
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("pattern", ACCESS_PATTERNS)
+@pytest.mark.parametrize("mode", MODES)
+def test_random_ranges_on_a_slow_link_fetch_little_more_than_themselves_and_only_once(
+    mode: str, pattern: str, tmp_path: Path
+) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", 3_020_000)
+        await edge.attach(mode, 2)
+        await edge.site.client.must(200, "HEAD", "/data/a")
+        for number in range(2):
+            for span in ACCESS_PATTERNS[pattern]:
+                await edge.read("a", span, number)
+        await asyncio.sleep(10)
+        assert edge.link.down.sent_bytes < 1.2 * sum(map(len, ACCESS_PATTERNS[pattern]))
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+def test_a_miss_on_a_slow_link_fetches_little_more_than_its_range(tmp_path: Path) -> None:
+    spans = {f"{at}-{at + size - 1}": size for at in (0, 70_001, 500_000) for size in (20_000, 100_000)}
+    spans |= {"-20000": 20_000, "-100000": 100_000}
+
+    async def script(edge: Edge) -> None:
+        for key in spans:
+            edge.store(key, 1_000_000)
+        await edge.attach("shared", 2)
+        for key, size_bytes in spans.items():
+            before_bytes = edge.link.down.sent_bytes
+            for _ in range(2):
+                await edge.site.client.must(206, "GET", f"/data/{key}", range=f"bytes={key}")
+            assert edge.link.down.sent_bytes - before_bytes < size_bytes + 6 * KIB, key
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(("mbit", "step_bytes"), [(2, 4 * KIB), (1000, 8 * KIB)], ids=["sequential", "fast"])
+def test_a_sequential_reader_or_a_fast_link_gets_whole_pages(mbit: int, step_bytes: int, tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", MIB)
+        edge.store("shows the speed", 4 * MIB)
+        await edge.attach("shared", mbit)
+        await edge.read("shows the speed")
+        edge.site.origin.requests.clear()
+        for at in range(0, 4 * PAGE, step_bytes):
+            await edge.read("a", range(at, at + 4 * KIB))
+        assert edge.site.origin.requests.total() <= 8
+
+    simulate(script, tmp_path, nodes=1)

@@ -107,7 +107,7 @@ class CacheStore:
         """
         if stop - name.start > self._advanced.cache_page_bytes:
             found = await self._run(partial(CacheFile.read, name=name, stop=stop), dict[Name, bytes]())
-        elif (page := self._recent.get(name)) is not None:
+        elif (page := self._recent.get(name)) is not None and len(page) == stop - name.start:  # Small pages form runs.
             self._recent.move_to_end(name)
             found = {name: page}
         else:

@@ -116,6 +116,7 @@ class Blocks:
     """The serving side of the page cache: it stores this node's pages, and fetches missing ones from origins.
 
     Concurrent readers of a page share one fetch. `downloads_of` returns the queue of the link to a body's origin.
+    `page_bytes` is the setting `cache_page_bytes`, or a divisor of it (`ranges.py`).
     """
 
     def __init__(
@@ -126,16 +127,18 @@ class Blocks:
         downloads_of: Callable[[Body], TransferLimit],
         advanced: AdvancedSettings,
         tracer: Tracer,
+        page_bytes: int,
     ) -> None:
         self._downloads_of = downloads_of
         self._new_id = tracer.new_id
-        self._trace = PageTrace(tracer, calls.node_id, advanced.cache_page_bytes)
+        self._trace = PageTrace(tracer, calls.node_id, page_bytes)
         self._store = store
         self._calls = calls
         self._fetch = fetch
-        self._page_bytes = advanced.cache_page_bytes
+        self.page_bytes = page_bytes
+        self._whole_page_bytes = advanced.cache_page_bytes
         self._block_bytes = advanced.cache_page_bytes * advanced.cache_block_pages
-        self._small_pages = SMALL_BYTES // advanced.cache_page_bytes
+        self._small_pages = SMALL_BYTES // page_bytes
         self._fetches: dict[Name, _Fetch] = {}
         """The fetch of each page, until the store has the page."""
         self._shares = Shares()
@@ -148,37 +151,25 @@ class Blocks:
         """
         if call.urgency == "guess" and self._downloads_of(call.body).expected_s(self._block_bytes) > GUESS_S:
             return PagesRead(b"", is_hit=False)
-        names = self._names(call.body, call.start, call.stop)
-        first, stop = names[0], self._end(call.body, names[-1])
-        earlier = {name: self._fetches[name].pages[name] for name in names if name in self._fetches}
-        is_use = not (call.is_prefetch or call.is_continued)
-        cached = {} if len(earlier) == len(names) else await self._store.read(first, stop, is_hit=is_use)
-        if len(whole := cached.get(first, b"")) == stop - first.start:
-            return PagesRead(self._send(call, first.start, [whole]), is_hit=True)
-        pages = dict(self._pages_in(cached))
-        pending = {name: page for name, page in earlier.items() if name not in pages}
-        missing = [name for name in names if name not in pages and name not in pending]
-        for run in self._consecutive([name for name in missing if name not in self._fetches]):
-            self._enqueue(call, run)
-        pending |= {name: self._fetches[name].pages[name] for name in missing}
-        is_hit = all(page.done() for page in pending.values())
-        if not is_hit:
-            await self._wait(call, first, pending)
-        for name, page in pending.items():
-            if isinstance(result := page.result() if page.done() else None, AmberioError):
-                raise copy(result)  # The original would form a cycle with this frame, which holds pages.
-            if result is not None:
-                pages[name] = result
-        arrived = [pages[name] for name in takewhile(pages.__contains__, names)]
-        if len(arrived) == len(names) or (arrived and call.urgency == "client"):
-            return PagesRead(self._send(call, first.start, arrived), is_hit)
-        if call.urgency == "client" and not call.is_prompt and not pending[first].done():
-            self._expedite(call, names, pending[first])
-        return PagesRead(b"", is_hit=False, is_pending=True)
+        result = await self._read(call, may_fetch=True)
+        assert result is not None
+        return result
+
+    async def read_known(self, call: ReadPages) -> PagesRead | None:
+        """Execute a call as `read` does if each of its pages is cached or being fetched, and otherwise return None."""
+        return await self._read(call, may_fetch=False)
+
+    def rounded(self, span: range) -> range:
+        """Return the bytes of the pages that a range touches. The result may reach beyond the end of a body."""
+        return _rounded(span, self.page_bytes)
+
+    def is_aligned(self, body: Body, span: range) -> bool:
+        """Return whether a range of a body consists of whole pages."""
+        return span.start % self.page_bytes == 0 and (span.stop % self.page_bytes == 0 or span.stop == body.size_bytes)
 
     async def small_body(self, body: Body) -> bytes | None:
         """Return a whole body if it fits into one page that this node has cached, and otherwise None."""
-        if not 0 < body.size_bytes <= self._page_bytes:
+        if not 0 < body.size_bytes <= self.page_bytes:
             return None
         name = self._name(body, 0)
         if page := (await self._store.read(name, body.size_bytes)).get(name):
@@ -195,9 +186,9 @@ class Blocks:
 
     async def put(self, call: PutPages) -> None:
         """Cache the whole pages among the call's bytes. The shorter last page of a body counts as whole."""
-        start, stop = call.start + -call.start % self._page_bytes, call.start + len(call.content)
+        start, stop = call.start + -call.start % self.page_bytes, call.start + len(call.content)
         if stop < call.body.size_bytes:
-            stop -= stop % self._page_bytes
+            stop -= stop % self.page_bytes
         if start < stop:
             pages = call.content[start - call.start : stop - call.start]
             self._trace.fetched(call.body, start, pages)
@@ -227,6 +218,37 @@ class Blocks:
         if transfer.is_background:  # A job may leave the pages to later readers.
             fetch.wanted_until_s = math.inf
         return fetch.task
+
+    async def _read(self, call: ReadPages, *, may_fetch: bool) -> PagesRead | None:
+        names = self._names(call.body, call.start, call.stop)
+        first, stop = names[0], self._end(call.body, names[-1])
+        earlier = {name: self._fetches[name].pages[name] for name in names if name in self._fetches}
+        is_use = not (call.is_prefetch or call.is_continued)
+        cached = {} if len(earlier) == len(names) else await self._store.read(first, stop, is_hit=is_use)
+        if len(whole := cached.get(first, b"")) == stop - first.start:
+            return PagesRead(self._send(call, first.start, [whole]), is_hit=True)
+        pages = dict(self._pages_in(cached))
+        pending = {name: page for name, page in earlier.items() if name not in pages}
+        missing = [name for name in names if name not in pages and name not in pending]
+        for run in self._consecutive([name for name in missing if name not in self._fetches]):
+            if not may_fetch:
+                return None
+            self._enqueue(call, run)
+        pending |= {name: self._fetches[name].pages[name] for name in missing}
+        is_hit = all(page.done() for page in pending.values())
+        if not is_hit:
+            await self._wait(call, first, pending)
+        for name, page in pending.items():
+            if isinstance(result := page.result() if page.done() else None, AmberioError):
+                raise copy(result)  # The original would form a cycle with this frame, which holds pages.
+            if result is not None:
+                pages[name] = result
+        arrived = [pages[name] for name in takewhile(pages.__contains__, names)]
+        if len(arrived) == len(names) or (arrived and call.urgency == "client"):
+            return PagesRead(self._send(call, first.start, arrived), is_hit)
+        if call.urgency == "client" and not call.is_prompt and not pending[first].done():
+            self._expedite(call, names, pending[first])
+        return PagesRead(b"", is_hit=False, is_pending=True)
 
     def _send(self, call: ReadPages, start: int, pages: Sequence[_Page]) -> bytes:
         """Return the bytes that a call wants from these pages, which begin at `start` (spec: Send of Pages.tla)."""
@@ -326,9 +348,12 @@ class Blocks:
         self, body: Body, names: Sequence[Name], *, asks_all: bool
     ) -> Iterator[tuple[Name, _Page]]:
         """Return consecutive pages from any node that holds them for a pin, or cached them while this one was down."""
-        call = PeekPages(body, names[0].start, self._end(body, names[-1]))
+        start, stop = names[0].start, self._end(body, names[-1])
+        whole = _rounded(range(start, stop), self._whole_page_bytes)
+        call = PeekPages(body, whole.start, min(whole.stop, body.size_bytes))
         partition = partition_of(body.origin_id, body.key, call.start // self._block_bytes)
-        return self._pages_in({names[0]: await self._calls.search(partition, call, asks_all=asks_all)})
+        content = await self._calls.search(partition, call, asks_all=asks_all)
+        return self._pages_in({names[0]: content[start - whole.start : stop - whole.start]})
 
     async def _download(self, fetch: _Fetch, adopted: Pieces | None, receive: Callable[[_Page], None]) -> None:
         """Pass the lacking pages of a fetch to `receive`, which removes them, until none is lacking or wanted.
@@ -343,7 +368,7 @@ class Blocks:
                 async with aclosing(adopted or self._fetch(body, start, stop)) as pieces:
                     async for piece in pieces:
                         rest = memoryview(piece)
-                        while names and len(rest) >= (lacking := min(self._page_bytes, stop - at) - len(begun)):
+                        while names and len(rest) >= (lacking := min(self.page_bytes, stop - at) - len(begun)):
                             receive(page := b"".join((begun, rest[:lacking])) if begun else rest[:lacking])
                             begun, rest, at = bytearray(), rest[lacking:], at + len(page)
                         begun += rest
@@ -357,20 +382,24 @@ class Blocks:
             adopted = None
 
     def _name(self, body: Body, start: int) -> Name:
-        return Name(body.origin_id, body.key.encode(), stored_version(body, self._page_bytes), start)
+        return Name(body.origin_id, body.key.encode(), stored_version(body, self.page_bytes), start)
 
     def _names(self, body: Body, start: int, stop: int) -> list[Name]:
-        first = self._name(body, start - start % self._page_bytes)
-        return [first.at(offset) for offset in range(first.start, stop, self._page_bytes)]
+        first = self._name(body, start - start % self.page_bytes)
+        return [first.at(offset) for offset in range(first.start, stop, self.page_bytes)]
 
     def _end(self, body: Body, page: Name) -> int:
-        return min(page.start + self._page_bytes, body.size_bytes)
+        return min(page.start + self.page_bytes, body.size_bytes)
 
     def _pages_in(self, pieces: Mapping[Name, bytes]) -> Iterator[tuple[Name, _Page]]:
         for name, piece in pieces.items():
-            for at in range(0, len(piece), self._page_bytes):
-                yield name.at(name.start + at), memoryview(piece)[at : at + self._page_bytes]
+            for at in range(0, len(piece), self.page_bytes):
+                yield name.at(name.start + at), memoryview(piece)[at : at + self.page_bytes]
 
     def _consecutive(self, names: Sequence[Name]) -> Iterator[list[Name]]:
-        for _, run in groupby(enumerate(names), lambda each: each[1].start // self._page_bytes - each[0]):
+        for _, run in groupby(enumerate(names), lambda each: each[1].start // self.page_bytes - each[0]):
             yield [name for _, name in run]
+
+
+def _rounded(span: range, page_bytes: int) -> range:
+    return range(span.start - span.start % page_bytes, span.stop + -span.stop % page_bytes)

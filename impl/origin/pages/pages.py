@@ -32,6 +32,8 @@ AHEAD_S: Final = 1.5
 """The time before a reader is expected to need a block at which the block is requested."""
 SEQUENTIAL_READS: Final = 3
 """The number of reads of adjacent ranges after which the following bytes are prefetched."""
+SEQUENCE_BYTES: Final = 16 * 1024
+"""The size that the earlier of those ranges must have. Smaller ones are usually the headers of a single record."""
 SEQUENCES_MAX: Final = 1024
 
 
@@ -255,7 +257,8 @@ class Pages:
         if len(self._sequences) > SEQUENCES_MAX:
             self._sequences.popitem(last=False)
         ahead_bytes = min(stop - sequence.start, self._advanced.cache_read_ahead_blocks * self.block_bytes)
-        if sequence.reads >= SEQUENTIAL_READS and sequence.prefetched_to < stop + ahead_bytes // 2:
+        is_sequential = sequence.reads >= SEQUENTIAL_READS and start - sequence.start >= SEQUENCE_BYTES
+        if is_sequential and sequence.prefetched_to < stop + ahead_bytes // 2:
             first, sequence.prefetched_to = max(stop, sequence.prefetched_to), stop + ahead_bytes
             self.calls.spawn(self.prefetch(body, first, min(sequence.prefetched_to, body.size_bytes), "guess"))
 

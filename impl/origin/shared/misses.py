@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable
 from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, RESTORE, STORAGE_CLASS, labels_of
 from impl.origin.bucket.labels import ENCRYPTED
-from impl.origin.client.admission import SMALL_BYTES, Transfer
+from impl.origin.client.admission import SMALL_BYTES, Transfer, TransferLimit
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.responses import OriginResponse
@@ -22,6 +22,7 @@ from impl.origin.definition import Origin
 from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import Body, Found, Key, Wanted
 from impl.origin.pages.pages import Pages
+from impl.origin.pages.ranges import Ranges
 from impl.origin.validation import STORED_HEADERS, USER, valid_headers
 from impl.protocol.cache import Description, Headers, Observation, Presumed
 
@@ -113,10 +114,11 @@ async def describe(client: OriginClient, key: str, customer_key: Mapping[str, st
 
 @dataclass
 class FirstBytes:
-    """The bytes that a miss fetches: the headers that select them, and their place on the link."""
+    """The bytes that a miss fetches: the headers that select them, their place on the link, and their cache."""
 
     headers: dict[str, str]
     transfer: Transfer
+    blocks: Blocks
     is_adopted: bool = False
     """Whether the transfer goes on after the miss, as a fetch of `Blocks`."""
 
@@ -124,9 +126,9 @@ class FirstBytes:
 class Misses:
     """The component that asks shared origins about keys without a fresh cache entry, and caches their first bytes."""
 
-    def __init__(self, node_id: str, blocks: Blocks, pages: Pages) -> None:
+    def __init__(self, node_id: str, ranges: Ranges, pages: Pages) -> None:
         self._node_id = node_id
-        self._blocks = blocks
+        self._ranges = ranges
         self._pages = pages
         self._arriving: dict[OriginResponse, int] = {}
 
@@ -138,11 +140,12 @@ class Misses:
 
         A client's miss does not wait for the link, because the client needs the object's headers.
         """
-        if wanted is None or (found := self._first_range(key, wanted)) is None:
+        blocks = self._ranges.whole if is_background else self._blocks_for(wanted, client.link.downloads)
+        if wanted is None or (found := self._first_range(key, wanted, blocks.page_bytes)) is None:
             yield None
             return
         transfer = client.link.downloads.enqueue(found[1], is_background=is_background)
-        first = FirstBytes({} if wanted.is_one_block else {"range": f"bytes={found[0]}"}, transfer)
+        first = FirstBytes({} if wanted.is_one_block else {"range": f"bytes={found[0]}"}, transfer, blocks)
         try:
             with suppress(TimeoutError):
                 if is_background:
@@ -169,12 +172,20 @@ class Misses:
         description = _described(response)
         return Found(description, await self._keep(body_of(key, description), response, first))
 
-    def _first_range(self, key: Key, wanted: Wanted) -> tuple[str, int] | None:
+    def _blocks_for(self, wanted: Wanted | None, downloads: TransferLimit) -> Blocks:
+        """Return the cache in whose pages a client's miss fetches the wanted bytes."""
+        if wanted is not None and wanted.start < 0:  # At worst, a page begins just after the first byte.
+            return self._ranges.blocks_for(range(-1, -wanted.start - 1), downloads)
+        if wanted is None or wanted.stop is None:
+            return self._ranges.whole
+        return self._ranges.blocks_for(range(wanted.start, wanted.stop), downloads)
+
+    def _first_range(self, key: Key, wanted: Wanted, page_bytes: int) -> tuple[str, int] | None:
         """Return the HTTP range that a miss fetches, such as `0-65535`, and its size: whole pages, of up to a block.
 
         Returns None if the wanted bytes are many, and another node may cache them. The miss would have to wait for all.
         """
-        page_bytes, block_bytes = self._pages.page_bytes, self._pages.block_bytes
+        block_bytes = self._pages.block_bytes
         small_bytes = min(SMALL_BYTES, block_bytes)
         if wanted.start < 0:  # where pages begin depends on the size
             size_bytes = page_bytes - wanted.start - 1
@@ -194,7 +205,8 @@ class Misses:
     async def _keep(self, body: Body, response: OriginResponse, first: FirstBytes) -> bytes | None:
         """Cache the body of a response if possible. Return it if it is a whole small object, and otherwise None."""
         span, page_bytes, block_bytes = response.extent()[0], self._pages.page_bytes, self._pages.block_bytes
-        is_in_block = span.start % page_bytes == 0 and span.start % block_bytes + len(span) <= block_bytes
+        blocks = self._ranges.whole if self._ranges.whole.is_aligned(body, span) else first.blocks
+        is_in_block = span.start % blocks.page_bytes == 0 and span.start % block_bytes + len(span) <= block_bytes
         can_adopt = len(span) > page_bytes and is_in_block and self._is_ours(body, span.start)
         is_too_long = not can_adopt and len(span) > min(SMALL_BYTES, block_bytes) + page_bytes
         if is_too_long or (len(span) > page_bytes and sum(self._arriving.values()) >= ARRIVING_BYTES_MAX):
@@ -203,12 +215,13 @@ class Misses:
         self._arriving[response] = len(span)
         if can_adopt:
             first.is_adopted = True
-            task = self._blocks.adopt(body, span, response.pieces(), first.transfer)
+            task = blocks.adopt(body, span, response.pieces(), first.transfer)
             task.add_done_callback(lambda _: self._arriving.pop(response))
             return None
         try:
             content = await response.read_all()
-            await self._pages.put(body, span.start, content)
+            skipped_bytes = -span.start % blocks.page_bytes
+            await self._pages.put(body, span.start + skipped_bytes, content[skipped_bytes:])
         except OriginUnavailable:
             return None  # the reader fetches its pages
         finally:

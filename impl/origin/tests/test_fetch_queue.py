@@ -32,7 +32,9 @@ class TwoNodes:
         calls = Mock(ask_first=self._calls.ask_first, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
         store = AsyncMock(is_pinned=lambda *_: False, read=AsyncMock(return_value={}))
         downloads = TransferLimit(LoopClock(), has_deadlines=False)
-        self.blocks: Blocks = Blocks(store, calls, self._fetch, lambda _: downloads, AdvancedSettings(), NoTrace())
+        self.blocks: Blocks = Blocks(
+            store, calls, self._fetch, lambda _: downloads, AdvancedSettings(), NoTrace(), PAGE_BYTES
+        )
         self._pages = Pages(context, calls, Budget(1, "bytes"))
 
     def read(self, key: str, origin_id: str = "slow") -> asyncio.Task[None]:
