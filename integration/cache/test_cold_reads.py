@@ -243,6 +243,16 @@ def test_a_silent_origin_costs_one_timeout_whichever_node_makes_the_lookup(tmp_p
     simulate(script, tmp_path, origin=USUAL)
 
 
+@pytest.mark.gate
+def test_one_reader_soon_fills_a_fast_link_with_a_long_round_trip(tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", 40 * MIB)
+        await edge.attach("shared", 200, round_trip_s=0.6)
+        assert (await edge.read("a")).took_s < 40 * MIB / (200 * BYTES_PER_MBIT) + 4 * 0.6
+
+    simulate(script, tmp_path, nodes=1)
+
+
 ACCESS_PATTERNS: Final = {
     "a column of a table": [range(at, at + 125_000) for at in range(4, 2_000_000, 250_000)],
     "scattered records": [range(at, at + 16 * KIB) for at in range(3_000_001, 0, -200_003)],

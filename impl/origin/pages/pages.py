@@ -5,7 +5,8 @@ down, the next one fetches it. Nodes may disagree about this: that costs a fetch
 fetch fails, the node looks for the pages on the next nodes.
 
 Read-ahead only has to hide the time that a request takes to begin. A block is therefore requested shortly before its
-reader is expected to reach it: several blocks at once on a fast link, and one after the other on a slow one.
+reader is expected to reach it: several blocks at once on a fast link, and one after the other on a slow one. The
+reader's pace already limits these requests, so those of a client do not also wait for the link's window to grow.
 """
 
 import asyncio
@@ -223,7 +224,7 @@ class Pages:
             horizon, stop
         ):
             span = next(self._by_block(last.stop, stop))
-            window.append(self._lend(ReadPages(last.body, span.start, span.stop, "background")))
+            window.append(self._lend(ReadPages(last.body, span.start, span.stop, last.urgency)))
             window[-1].read_ahead()
 
     async def _read_block(self, call: ReadPages) -> bytes:
