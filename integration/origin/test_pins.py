@@ -208,6 +208,24 @@ async def test_an_old_version_is_served_in_an_outage_until_the_new_one_is_held(e
     await edge.check_outage()
 
 
+@on(THREE, "shared")
+async def test_an_old_version_is_not_served_in_an_outage_once_a_client_has_listed_the_new_one(edge: Edge) -> None:
+    """Serving it would break NeverOlder (AnyCacheMC.tla): the reader would get other bytes than the list has named."""
+    await edge.pin(interval_s=3600)
+    await edge.settled()
+    edge.site.origin.share(SharedLink(16 * KIB, 16 * KIB))
+    edge.put_at_origin(MIB, "p/a")
+    await asyncio.sleep(2)  # until the TTL ends
+    listed = await edge.site.client.must(200, "GET", "/edge?list-type=2&prefix=p%2Fa")
+    expect("the listed size", texts(listed, "Size"), [str(MIB)])
+    edge.site.origin.faults.outage = "refuses"
+    expect("the read", (await edge.site.client.ask("GET", "/edge/p/a")).status, 503)
+    expect("what is missing", (await edge.status())["missing_bytes"], MIB)
+    edge.site.origin.faults.outage = None
+    await asyncio.sleep(120)
+    await edge.check_outage()
+
+
 @on(ONE, "shared")
 async def test_a_new_version_that_does_not_fit_beside_the_old_one_displaces_it(edge: Edge) -> None:
     edge.put_at_origin(2 * MIB, "p/a")
