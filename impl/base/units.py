@@ -1,4 +1,4 @@
-"""Formats sizes and durations for people."""
+"""Formats sizes, durations and counts for people."""
 
 from typing import Final
 
@@ -17,3 +17,8 @@ def duration(time_s: float) -> str:
         if time_s and not time_s % unit_s:
             return f"{time_s // unit_s:.0f}{unit}"
     return f"{time_s:.10g}s"
+
+
+def counted(number: int, noun: str) -> str:
+    """Format a number with a noun that has a regular plural, such as `1 object` or `1,200 objects`."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"

@@ -13,7 +13,7 @@ from rich.table import Table
 
 from impl.api.admin.origins import Attachment, CacheStatus, Decision, Dropped, Flushed, PinStatus, Warmed
 from impl.api.native.inputs import PREFIX
-from impl.base.units import duration, size
+from impl.base.units import counted, duration, size
 from impl.cli import origin_options as options
 from impl.cli.declarations import command, group
 from impl.cli.http import CommandError, NotFound, Unavailable
@@ -175,7 +175,7 @@ def flush(
                 failed + len(step.failed),
             )
             warn(*(f"{path}: {reason}" for path, reason in step.failed.items()))
-            display.show(f"{objects:,} objects, {size(size_bytes)}")
+            display.show(f"{counted(objects, 'object')}, {size(size_bytes)}")
             if (cursor := step.next_cursor) is None:
                 break
     if failed:
@@ -184,7 +184,7 @@ def flush(
         _await_transfer(session, bucket)
     session.show(
         {"objects": objects, "size_bytes": size_bytes, "failed": failed},
-        f"the origin has {objects:,} objects of this cluster ({size(size_bytes)}), {failed:,} failed",
+        f"the origin has {counted(objects, 'object')} of this cluster ({size(size_bytes)}), {failed:,} failed",
     )
     raise typer.Exit(1 if failed else 0)
 
@@ -234,7 +234,7 @@ def warm(session: Session, keys: Keys) -> None:
             warn(*(f"{key}: {reason}" for key, reason in step.skipped.items()))
             warn(*[f"{key}: {reason}" for key, reason in step.missing.items()][: max(NAMED_MAX - missing, 0)])
             missing += len(step.missing)
-            shown.update(f"warming {keys}: {objects:,} objects, {size(size_bytes)}")
+            shown.update(f"warming {keys}: {counted(objects, 'object')}, {size(size_bytes)}")
             if (cursor := step.next_cursor) is None:
                 break
     if not (objects or skipped or missing):
@@ -495,7 +495,7 @@ def _await_transfer(session: Session, bucket: str) -> None:
     reported: list[str] = []
     with progress(f"transferring {bucket}") as shown:
         while transfer := _transfer_of(session, bucket):
-            shown.update(f"transferring {bucket}: {transfer.objects:,} objects, {size(transfer.size_bytes)}")
+            shown.update(f"transferring {bucket}: {counted(transfer.objects, 'object')}, {size(transfer.size_bytes)}")
             warn(*(line for line in transfer.obstacles if line not in reported))
             if transfer.failed and not reported:
                 warn(f"the transfer waits for these objects; {RESOLVING}")
@@ -526,8 +526,8 @@ def _pin_in(result: object, prefix: str) -> PinStatus:
 
 
 def _held(found: PinStatus) -> str:
-    lacking = f"; {found.missing_objects:,} of them ({size(found.missing_bytes)}) lack a copy"
-    return f"{found.objects:,} objects, {size(found.size_bytes)}{lacking if found.missing_objects else ''}"
+    lacking = f"; incomplete: {counted(found.missing_objects, 'object')}, {size(found.missing_bytes)}"
+    return f"{counted(found.objects, 'object')}, {size(found.size_bytes)}{lacking if found.missing_objects else ''}"
 
 
 def _pin_lines(bucket: str, found: PinStatus) -> Iterator[str]:
@@ -557,10 +557,11 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
         yield from (("fetching", line) for line in _speed(found.fetching))
         ratios = f"{found.hit_ratio or 0:.1%} of requests, {found.byte_hit_ratio or 0:.1%} of bytes"
         yield "hit ratio", "no reads yet" if found.hit_ratio is None else ratios
-        yield "saved", f"{found.saved_requests:,} requests, {size(found.saved_bytes)}"
+        yield "saved", f"{counted(found.saved_requests, 'request')}, {size(found.saved_bytes)}"
     if lags := [report.lag for report in found.nodes.values() if report.lag]:
         most, oldest_s = max(lags, key=lambda lag: lag.pending), max(lag.oldest_s for lag in lags)
-        yield "lag", f"up to {most.pending:,} changes on a node ({size(most.pending_bytes)}), for {oldest_s:.0f} s"
+        changes = counted(most.pending, "change")
+        yield "lag", f"up to {changes} on a node ({size(most.pending_bytes)}), for {oldest_s:.0f} s"
         yield from (("shipping", line) for line in _speed(found.shipping))
         if dirty := max((lag.dirty_bytes for lag in lags), key=lambda sizes: sum(sizes.values())):
             named = ", ".join(f"{size(size_bytes)} {reason}" for reason, size_bytes in dirty.items())
@@ -573,7 +574,7 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
     if transfer := found.transfer:
         yield (
             "detaching" if origin.is_detaching else "transfer",
-            f"{origin.transfer}: {transfer.objects:,} objects, {size(transfer.size_bytes)}",
+            f"{origin.transfer}: {counted(transfer.objects, 'object')}, {size(transfer.size_bytes)}",
         )
         yield from (("waits for", line) for line in transfer.obstacles)
 

@@ -30,7 +30,7 @@ class Progress(msgspec.Struct, frozen=True):
     """The speed of the whole cluster's transfers in one direction, and the work that waits for them.
 
     `bytes_per_s` is the average of the last ten seconds, and includes the transfers of clients. `remaining_s` is the
-    time that `remaining_bytes` take at that rate, or null if nothing moves. `summary` says the same in words. `warning`
+    time that `remaining_bytes` take at that rate, or null if either is 0. `summary` says the same in words. `warning`
     is set if the remaining bytes have grown in each of the last two half minutes.
     """
 
@@ -142,6 +142,8 @@ def _moved(counts: Sequence[tuple[float, int]]) -> Moved:
 
 def _progress(remaining_bytes: int, moved: Sequence[Moved]) -> Progress:
     rate = round(sum(each.size_bytes for each in moved) / max([SAMPLE_S, *(each.time_s for each in moved)]))
+    if not remaining_bytes:
+        return Progress(0, rate, None, "everything has been sent, but the origin has not confirmed it yet")
     if not rate:
         return Progress(remaining_bytes, 0, None, f"{size(remaining_bytes)} remaining, but nothing is moving")
     time_s = -(-remaining_bytes // rate)

@@ -95,7 +95,7 @@ def test_no_command_reports_success_for_data_that_does_not_fit(tmp_path: Path, m
         assert (warmed.code, status.code) == (1, 1)
         assert (
             "NOT WARM" in warmed.out
-            and "NOT READY: 6 objects, 6.0 MiB; 3 of" in status.out
+            and "NOT READY: 6 objects, 6.0 MiB; incomplete: 3 objects" in status.out
             and "no space" in status.out
         )
         assert_moved(node.scrape(), metrics.PINS_NOT_READY, metrics.PINS_MISSING_BYTES)

@@ -1,12 +1,14 @@
 """The status has the rate and the remaining time of a whole simulated cluster on a slow link."""
 
 import asyncio
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from impl.config.schema import KIB, MIB
+from impl.origin.progress import Flow, Moved, shipping
 from integration.simulation.scripted import simulated
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.targets.incidents.site import IncidentSite
@@ -68,3 +70,22 @@ def test_a_pin_shows_the_rate_of_all_nodes_and_when_nothing_moves(tmp_path: Path
     assert moving["bytes_per_s"] == pytest.approx(RATE, rel=0.15)
     assert 30 <= moving["remaining_s"] <= 60
     assert (stuck["bytes_per_s"], stuck["remaining_s"]) == (0, None)
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_back"])
+def test_a_pins_remaining_bytes_fall_while_a_block_arrives(tmp_path: Path, mode: str) -> None:
+    async def script(site: IncidentSite) -> list[Any]:
+        site.origin.hold([ExistingObject("edge/p/large", site.rng.randbytes(6 * MIB), "a/b")])
+        await attach(site, mode)
+        await site.operator.call("admin:PinCache", bucket="edge", prefix="p/")
+        return [await status_after(site, 7) for _ in range(5)]
+
+    statuses = simulated(script, tmp_path, THREE)
+    remaining = [6 * MIB, *(each["fetching"]["remaining_bytes"] for each in statuses)]
+    assert all(3 * RATE < earlier - later < 15 * RATE for earlier, later in pairwise(remaining)), remaining
+    assert {each["pins"][0]["reasons"][-1] for each in statuses} == {"'p/large': not fetched yet"}
+
+
+def test_a_backlog_that_has_been_sent_waits_for_the_origin_and_not_for_the_link() -> None:
+    found = shipping([Flow(sent=Moved(RATE, 1), share_bytes=[RATE] * 3, begun_bytes=[0, 0, RATE])], 1)
+    assert found and found.summary == "everything has been sent, but the origin has not confirmed it yet"

@@ -34,11 +34,12 @@ from impl.origin.client.admission import SMALL_BYTES, Transfer, TransferLimit
 from impl.origin.client.exchange import EXCHANGE, in_exchange
 from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
-from impl.origin.disk.file import Name
+from impl.origin.disk.file import Extent, Name
 from impl.origin.disk.store import CacheStore
 from impl.origin.pages.calls import Body, CacheCalls, DropPages, HoldBlock, PagesRead, PeekPages, PutPages, ReadPages
 from impl.origin.pages.trace import PageTrace
 from impl.protocol.cache import partition_of
+from impl.protocol.key_ranges import KeyRange
 from impl.tracing.tracer import Tracer
 
 PENDING_PAGES_MAX: Final = 65_536
@@ -166,6 +167,16 @@ class Blocks:
     def is_aligned(self, body: Body, span: range) -> bool:
         """Return whether a range of a body consists of whole pages."""
         return span.start % self.page_bytes == 0 and (span.stop % self.page_bytes == 0 or span.stop == body.size_bytes)
+
+    def arriving(self, origin_id: str, keys: KeyRange) -> list[Extent]:
+        """Return the bytes of some keys that running fetches have received, and that the store may not have yet."""
+        extents = []
+        for fetch in dict.fromkeys(self._fetches.values()):
+            body, arrived = fetch.body, list(fetch.pages)[: len(fetch.pages) - len(fetch.lacking)]
+            if arrived and body.origin_id == origin_id and body.key in keys:
+                first, stop = arrived[0], self._end(body, arrived[-1])
+                extents.append(Extent(body.key, first.version, first.start, stop - first.start, is_held=False))
+        return extents
 
     async def small_body(self, body: Body) -> bytes | None:
         """Return a whole body if it fits into one page that this node has cached, and otherwise None."""

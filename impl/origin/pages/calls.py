@@ -222,6 +222,7 @@ class Holdings(msgspec.Struct, frozen=True):
     """A node's response to `Inspect`, which is complete for the keys before `stop`.
 
     `age_s` is the age of the oldest entry. `unheld` has the pinned keys whose entries may be evicted for lack of space.
+    For a pin, `extents` includes the bytes that running fetches have received.
     """
 
     stop: str

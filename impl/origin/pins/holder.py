@@ -8,6 +8,8 @@ from collections import defaultdict
 from functools import cached_property, partial
 from itertools import count, islice
 
+from msgspec.structs import replace
+
 from impl.base.errors import NotReady
 from impl.base.model import Register, object_of
 from impl.node.context import NodeContext
@@ -58,7 +60,10 @@ class PinHolder:
             case calls.Inspect():
                 inspect = partial(self._inspect, call, self._origins.get(call.prefix.bucket))
                 nothing = calls.Holdings(call.keys.stop)
-                return await self._store.on_thread(partial(self._store.with_file, inspect, nothing))
+                is_for_pin = call.maintainer is not None
+                arriving = self._cache.blocks.arriving(call.prefix.origin_id, call.keys) if is_for_pin else []
+                found = await self._store.on_thread(partial(self._store.with_file, inspect, nothing))
+                return replace(found, extents=[*found.extents, *arriving])
             case calls.HoldBlock():
                 return await self._cache.blocks.hold(call)
             case calls.ReleaseBlocks():

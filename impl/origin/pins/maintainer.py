@@ -90,8 +90,8 @@ class _Segment:
     retry_at_s: float = 0.0
 
     def summarise(self, survey: Survey, lacks: Sequence[Lack]) -> None:
-        wanted = (lack.found for lack in lacks if lack.found and not lack.is_blocked and not lack.found.is_written)
-        self.unfetched_bytes = sum(max(found.size_bytes - survey.held_bytes(found), 0) for found in wanted)
+        wanted = (lack.found for lack in lacks if lack.found and not lack.is_blocked)
+        self.unfetched_bytes = sum(map(survey.unfetched_bytes, wanted))
         self.missing_objects = len(lacks)
         self.missing_bytes = sum(lack.found.size_bytes for lack in lacks if lack.found)
         self.reasons = _counted((lack.reason, (1, lack.key)) for lack in lacks)

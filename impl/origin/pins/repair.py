@@ -112,7 +112,8 @@ class Repair:
                 lack = Lack(found.key, found, f"a copy belongs on {min(needed)}, which is silent", is_blocked=True)
             else:
                 is_local = not found.needs_lookup and (found.is_written or bool(survey.extents_of(found)))
-                lack = Lack(found.key, found, NOT_COPIED if is_local else NOT_FETCHED, is_local=is_local)
+                reason = NOT_COPIED if is_local and not survey.unfetched_bytes(found) else NOT_FETCHED
+                lack = Lack(found.key, found, reason, is_local=is_local)
                 if not self.refusal_of(lack):
                     free_bytes = {node: size - needed[node] for node, size in free_bytes.items()}
             if not (lack.is_blocked and found.key in lacks):

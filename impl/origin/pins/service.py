@@ -12,7 +12,7 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job
 from impl.base.errors import AmberioError, NotReady, PinTooLarge
-from impl.base.units import size
+from impl.base.units import counted, size
 from impl.origin.access import OriginAccess
 from impl.origin.definition import Origin, Pin
 from impl.origin.disk.pins import BLOCKS_SHARE
@@ -22,7 +22,7 @@ from impl.origin.pins.holder import PinHolder
 from impl.origin.pins.maintainer import EVERY_S, Maintainer
 from impl.origin.pins.sources import CurrentObject, ExclusiveSource, SharedSource, Source, listing
 from impl.origin.pins.supplies import Turns
-from impl.origin.pins.survey import Placement, Survey, Surveyor
+from impl.origin.pins.survey import Placement, Survey, Surveyor, covered_bytes
 from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import Page, partition_of
 from impl.protocol.key_ranges import KeyRange, below
@@ -75,10 +75,10 @@ class Pins(Job):
             if max(needed.values()) > fullest.available_bytes:
                 bound = "" if page.next_after is None else "at least "
                 raise PinTooLarge(
-                    f"{name.bucket}/{name.key} has {bound}{objects:,} objects with {size(size_bytes)}, and needs "
-                    f"{bound}{size(max(needed.values()))} on each node, but {node} has {size(fullest.available_bytes)} "
-                    f"left for pins, which may take {BLOCKS_SHARE:.0%} of its cache of {size(fullest.limit_bytes)}; "
-                    "pin a smaller prefix, remove another pin, or enlarge the cache"
+                    f"{name.bucket}/{name.key} has {bound}{counted(objects, 'object')} with {size(size_bytes)}, and "
+                    f"needs {bound}{size(max(needed.values()))} on each node, but {node} has "
+                    f"{size(fullest.available_bytes)} left for pins, which may take {BLOCKS_SHARE:.0%} of its cache of "
+                    f"{size(fullest.limit_bytes)}; pin a smaller prefix, remove another pin, or enlarge the cache"
                 )
         return max(needed.values())
 
@@ -190,10 +190,10 @@ class Pins(Job):
         """Return whether each byte of an object is in some node's cache, or at one of the object's replicas."""
         if found.body is None:
             return True
-        spans = [range(each.start, each.start + each.length) for _, each in survey.extents_of(found)]
-        if found.head and not _is_covered(found.body.size_bytes, spans):
+        spans = survey.spans_of(found)
+        if found.head and covered_bytes(spans) < found.body.size_bytes:
             spans += await self._at_replicas(found.body.path)
-        return _is_covered(found.body.size_bytes, spans)
+        return covered_bytes(spans) >= found.body.size_bytes
 
     async def _at_replicas(self, path: str) -> list[range]:
         if (head := await self._requests.reader.head(path)) is None or not head.parts:
@@ -219,10 +219,3 @@ async def _objects_in(source: Source, prefix: str, keys: KeyRange, page: Page) -
         for found in objects:
             yield found
         keys = KeyRange(stop, keys.stop)
-
-
-def _is_covered(size_bytes: int, spans: Sequence[range]) -> bool:
-    end = 0
-    for span in sorted(spans, key=lambda each: each.start):
-        end = max(end, span.stop) if span.start <= end else end
-    return end >= size_bytes

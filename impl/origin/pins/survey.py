@@ -1,7 +1,7 @@
 """Finds out what the cluster has of a range of keys, and what a pin lacks there. Nothing here asks the origin."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -50,6 +50,15 @@ class Placement(NamedTuple):
         return needed
 
 
+def covered_bytes(spans: Iterable[range]) -> int:
+    """Return the number of bytes that are in at least one of some ranges."""
+    total_bytes = end = 0
+    for span in sorted(spans, key=lambda each: each.start):
+        total_bytes += max(span.stop - max(span.start, end), 0)
+        end = max(end, span.stop)
+    return total_bytes
+
+
 @dataclass(frozen=True)
 class Survey:
     """What some nodes have of a range of keys.
@@ -73,6 +82,15 @@ class Survey:
         """Return the extents of an object's body. If the body's name is not known, return all those of its key."""
         version = found.body and stored_version(found.body, self.page_bytes)
         return [(node, each) for node, each in self.extents.get(found.key, ()) if version in (None, each.version)]
+
+    def spans_of(self, found: CurrentObject) -> list[range]:
+        """Return the ranges of an object's body that any node has, whether or not they are held. They may overlap."""
+        extents = self.extents_of(found) if found.body else ()
+        return [range(each.start, each.start + each.length) for _, each in extents]
+
+    def unfetched_bytes(self, found: CurrentObject) -> int:
+        """Return the size of those bytes of an object that only the origin has."""
+        return 0 if found.is_written else max(found.held_bytes - covered_bytes(self.spans_of(found)), 0)
 
     def held_bytes(self, found: CurrentObject) -> int:
         """Return the size of those blocks of an object of which at least one copy is held."""
