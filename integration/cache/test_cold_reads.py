@@ -311,3 +311,35 @@ def test_a_sequential_reader_or_a_fast_link_gets_whole_pages(mbit: int, step_byt
         assert edge.site.origin.requests.total() <= 8
 
     simulate(script, tmp_path, nodes=1)
+
+
+@pytest.mark.gate
+def test_a_small_range_is_served_in_an_outage_from_the_whole_pages_of_another_node(tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        for key in "abcdef":
+            edge.store(key, 3 * PAGE - 1)
+        await edge.attach("shared", 2)
+        await edge.site.operator.stop("n3")
+        for key in edge.bodies:
+            await edge.read(key)
+        await edge.site.operator.start("n3")
+        edge.site.origin.faults.outage = "refuses"
+        for key in edge.bodies:
+            await edge.read(key, range(2 * PAGE - 5000, 2 * PAGE + 5000))
+
+    simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+def test_overlapping_ranges_in_pages_of_both_sizes_return_the_right_bytes(tmp_path: Path) -> None:
+    async def script(edge: Edge) -> None:
+        edge.store("a", size_bytes := 4 * MIB + 300_001)
+        await edge.attach("shared", 20, round_trip_s=0.03)
+        rng = random.Random(1)
+        for _ in range(10):
+            starts = [rng.randrange(size_bytes - 600_000, size_bytes) for _ in range(8)]
+            spans = [range(at, min(at + rng.choice((1, 3000, 20_000, 90_000)), size_bytes)) for at in starts]
+            await asyncio.gather(*(edge.read("a", span, number) for number, span in enumerate(spans)))
+        await edge.read("a")
+
+    simulate(script, tmp_path)
