@@ -102,6 +102,7 @@ def test_a_fetch_that_breaks_off_frees_its_pages() -> None:
         lambda _: TransferLimit(RealClock()),
         ADVANCED_DEFAULTS,
         NoTrace(),
+        ADVANCED_DEFAULTS.cache_page_bytes,
     )
 
     async def read() -> None:
