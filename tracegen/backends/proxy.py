@@ -21,6 +21,7 @@ from tracegen.core.bandwidth import PIECE_BYTES, Channel, in_pieces
 HOST: Final = "127.0.0.1"
 HELD_BYTES_MAX: Final = 1 << 20  # how much a pipe buffers before it stops reading from its source
 UNSENT_BYTES_MAX: Final = 4 * PIECE_BYTES  # the same for bytes that wait for a limited channel
+WHOLE_CHUNK_S_MAX: Final = 0.01  # a chunk that a limited channel sends within this time is not cut, to save CPU time
 _RESET: Final = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset
 
 
@@ -126,7 +127,8 @@ class _Pipe:
             return
         if self.source is not None:
             shrink_buffer(self.source)
-        for piece in in_pieces(chunk) if isinstance(chunk, bytes) else [chunk]:
+        is_long = _size_bytes(chunk) > channel.bytes_per_s * WHOLE_CHUNK_S_MAX
+        for piece in in_pieces(chunk) if is_long and isinstance(chunk, bytes) else [chunk]:
             self._unsent_bytes += _size_bytes(piece)
             channel.send(self, _size_bytes(piece), partial(self._sent, piece))
         self._hold_source()

@@ -19,6 +19,13 @@ from tracegen.backends.spawning import free_ports
 
 NAME = BUCKET.lstrip("/")
 TTL_S = 3600
+ROUND_TRIP_S = 0.030
+BYTES_PER_S = 25e6
+"""The bandwidth of each connection and direction, unless the link is shared."""
+RCLONE_PARALLEL = "--vfs-read-chunk-streams 8 --vfs-read-chunk-size 4M"
+"""rclone's best options if each connection has a bandwidth of its own."""
+RCLONE_ON_SHARED_LINK = "--buffer-size 0 --vfs-write-back 1s"
+"""rclone's best options on a shared link, where whatever it reads ahead delays the bytes that a client waits for."""
 
 
 def files(host: str) -> pyarrow.fs.S3FileSystem:
@@ -36,7 +43,8 @@ def origin(home: Path, shared_bytes_per_s: int = 0) -> Iterator[tuple[str, str]]
     """
     (far,) = free_ports(1)
     with minio(home, KEY_ID, SECRET) as port:
-        link = [sys.executable, "-m", "ci.bench.cache.link", str(far), str(port), str(shared_bytes_per_s)]
+        bandwidth = (shared_bytes_per_s, "shared") if shared_bytes_per_s else (BYTES_PER_S, "each")
+        link = [sys.executable, "-m", "tracegen.backends.distant", *map(str, (far, port, ROUND_TRIP_S, *bandwidth))]
         with daemons([link], [f"http://127.0.0.1:{far}"]):
             send_once(f"127.0.0.1:{port}", Load("PUT", [BUCKET]))
             yield f"127.0.0.1:{port}", f"127.0.0.1:{far}"
@@ -58,17 +66,16 @@ def amberio(count: int, mode: str, home: Path, far: str, ttl_s: int = TTL_S) -> 
 
 
 @contextmanager
-def rclone(home: Path, far: str, ttl_s: int = TTL_S) -> Iterator[str]:
+def rclone(home: Path, far: str, ttl_s: int = TTL_S, tuning: str = RCLONE_PARALLEL) -> Iterator[str]:
     """Run `rclone serve s3` as a cache of the origin at `far`, and yield its `host:port`.
 
-    rclone gets its full cache mode, parallel reads, and the options that save it a HEAD request for each read.
+    rclone gets its full cache mode, the options that save it a HEAD request for each read, and those in `tuning`.
     """
     host = f"127.0.0.1:{free_ports(1)[0]}"
     remote = f":s3,provider=Minio,endpoint='http://{far}',access_key_id={KEY_ID},secret_access_key={SECRET}:"
     options = (
         f"--addr {host} --auth-key {KEY_ID},{SECRET} --cache-dir {home} --vfs-cache-mode full "
-        f"--dir-cache-time {ttl_s}s --use-server-modtime --vfs-fast-fingerprint "
-        "--vfs-read-chunk-streams 8 --vfs-read-chunk-size 4M"
+        f"--dir-cache-time {ttl_s}s --use-server-modtime --vfs-fast-fingerprint {tuning}"
     )
     command = ["env", "-u", "AWS_CA_BUNDLE", from_conda_forge("rclone"), "serve", "s3", remote, *options.split()]
     with daemons([command], [f"http://{host}"]):

@@ -26,7 +26,7 @@ import pyarrow.compute
 import pyarrow.parquet
 import typer
 
-from ci.bench.cache import caches, link
+from ci.bench.cache import caches
 from ci.bench.load import KEY_ID, SECRET, Load, send_once, signed, wrk
 from ci.bench.stores import BUCKET
 from impl.config.schema import GIB, KIB, MIB
@@ -79,7 +79,7 @@ def main(rows: str = "", columns: str = "") -> None:
                     if workload.fill or name not in WRITING_BACK:
                         os.sync()  # or it would wait for what the last one wrote
                         figures.update(workload.measure(host))
-    print(f"{1000 * link.ROUND_TRIP_S:g} ms round trip, {link.BYTES_PER_S / 1e6:g} MB/s for each connection\n")
+    print(f"{1000 * caches.ROUND_TRIP_S:g} ms round trip, {caches.BYTES_PER_S / 1e6:g} MB/s for each connection\n")
     print(f"| | {' | '.join(table)} |\n|---|{'---|' * len(table)}")
     for row, direct in table["direct"].items():
         cells = (f"{each[row]:,.1f} ({each[row] / direct:.2f}×)" if row in each else "" for each in table.values())

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 import pytest
 
 from impl.tests.waiting import run_in_idle_time
+from tracegen.backends import distant
 from tracegen.backends.proxy import HELD_BYTES_MAX, LoopbackWire, Proxy
+from tracegen.backends.spawning import free_ports
 from tracegen.core.bandwidth import PIECE_BYTES, Channel
 
 SOON_S = 0.05
@@ -208,6 +210,28 @@ def test_connections_share_a_limited_wire_and_lose_nothing_when_its_limit_ends()
             for reader, writer in streams:
                 assert await reader.read() == content[PIECE_BYTES:]
                 writer.close()
+
+    run_in_idle_time(main())
+
+
+@pytest.mark.parametrize(("is_shared", "transfers_in_a_row"), [(True, 2), (False, 1)])
+def test_a_distant_link_passes_everything_and_is_never_faster_than_its_rate(
+    is_shared: bool, transfers_in_a_row: int
+) -> None:
+    async def main() -> None:
+        async with echo() as node:
+            (port,), clock, content = free_ports(1), asyncio.get_running_loop().time, bytes(range(256)) * 200
+            link = asyncio.create_task(distant.serve(port, node.address[1], 0.01, 1e6, is_shared=is_shared))
+            await asyncio.sleep(0)
+            start_s, streams = clock(), [await asyncio.open_connection("127.0.0.1", port) for _ in range(2)]
+            for _, writer in streams:
+                writer.write(content)
+                writer.write_eof()
+            for reader, writer in streams:
+                assert await reader.read() == content
+                writer.close()
+            assert clock() - start_s >= 2 * 0.01 + transfers_in_a_row * len(content) / 1e6
+            link.cancel()
 
     run_in_idle_time(main())
 
