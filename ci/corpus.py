@@ -59,6 +59,7 @@ CANDIDATES: Final = {
     "cluster:uplink": 3,
     "cluster:s3-errors": 3,
     "cluster:cache": 6,
+    "cluster:cache-uplink": 4,
     "volumes": 3,
     "log-tier": 4,
     "store": 10,

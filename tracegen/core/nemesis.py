@@ -94,7 +94,7 @@ class FaultSpec:
     """The rate at which the targets together can send over a limited link. The next field is that of receiving."""
     down_mbit_per_s: float = _between(0.01, 100_000.0, default=2.0)
     round_trip_ms: float = _between(0.0, 10_000.0, default=50.0)
-    until: str = _one_of("end", "shipped")
+    until: str = _one_of("end", "recovered")
     """The end of a limit on the link to the origin: the fault's own, or when the backlog is shipped after the load."""
     slows: str = _one_of("all", "syncs")
     """The operations that take longer on a slow disk."""

@@ -85,7 +85,7 @@ class OriginSlow(_OriginFault):
 class OriginBandwidth(_OriginFault):
     """A fault that puts the targets behind one slow link to the origin, which all their transfers share.
 
-    With `until = "shipped"`, the link stays slow after the fault, and the nodes must ship their backlog over it.
+    With `until = "recovered"`, the link stays slow after the fault, and the nodes must finish their transfers over it.
     """
 
     name = "origin_bandwidth"

@@ -10,6 +10,7 @@ import math
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Final
@@ -25,8 +26,8 @@ from tracegen.amberio.cluster.origin.records import is_reserved
 from tracegen.amberio.cluster.scripting import BrokenPromise
 from tracegen.amberio.load.workload.client import Shared
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, AmberioScenario, OriginShape
-from tracegen.core.bandwidth import SharedLink
-from tracegen.core.cluster import ControlledOrigin, OriginChange, OriginEntry, Response
+from tracegen.core.bandwidth import Channel, SharedLink
+from tracegen.core.cluster import Cluster, ControlledOrigin, OriginChange, OriginEntry, Response
 from tracegen.core.recovery import RECOVERY_FACTOR
 
 SHIPPED_S: Final = 60.0
@@ -98,6 +99,28 @@ async def audit(shared: Shared, scenario: AmberioScenario, operations: Sequence[
     return problems
 
 
+@contextmanager
+def remaining_link(cluster: Cluster) -> Iterator[SharedLink | None]:
+    """Yield the link to the origin if it has stayed slow after the load, and lift its limit at the end of the block."""
+    routes = [cluster.origin.route(node).faults for node in cluster.nodes] if cluster.origin else []
+    try:
+        yield next((route.link for route in routes if route.link), None)
+    finally:
+        for route in routes:
+            route.lift_link()
+
+
+def needed_s(link: SharedLink, channel: Channel, size_bytes: int, requests: int) -> float:
+    """Return the time that a link needs for requests in a row whose bodies go through one of its channels."""
+    slower_rate = min(link.up.bytes_per_s, link.down.bytes_per_s)
+    return size_bytes / channel.bytes_per_s + requests * (link.round_trip_s + REQUEST_BYTES / slower_rate)
+
+
+def allowed_s(needs_s: float) -> float:
+    """Return the time that nodes get for transfers for which the link needs `needs_s`, once all faults are healed."""
+    return SHIPPED_S + RECOVERY_FACTOR * needs_s
+
+
 async def drain(shared: Shared, link: SharedLink, factor: int) -> list[str]:
     """Wait until the nodes have shipped their backlog over a slow link, and return a message if it stops shrinking.
 
@@ -107,15 +130,14 @@ async def drain(shared: Shared, link: SharedLink, factor: int) -> list[str]:
     """
     clock, end_s, complaint = asyncio.get_running_loop().time, math.inf, ""
     since_s = was_sent_bytes = 0.0
-    slower_rate = min(link.up.bytes_per_s, link.down.bytes_per_s)
     while True:
         states = [await _state(shared, node) for node in shared.cluster.nodes]
         objects, sizes = sum(state.pending for state in states), [state.pending_bytes for state in states]
         if not objects:
             return []
         left_bytes = max(*sizes, sum(sizes) // factor)
-        needs_s = left_bytes / link.up.bytes_per_s + objects * (link.round_trip_s + REQUEST_BYTES / slower_rate)
-        if (due_s := clock() + SHIPPED_S + RECOVERY_FACTOR * needs_s) < end_s:
+        needs_s = needed_s(link, link.up, left_bytes, objects)
+        if (due_s := clock() + allowed_s(needs_s)) < end_s:
             end_s, since_s, was_sent_bytes = due_s, clock(), link.up.sent_bytes
             complaint = f"{left_bytes} bytes, for which the link needs {needs_s:.0f} s"
         if clock() > end_s:

@@ -27,7 +27,7 @@ from tracegen.amberio.cluster.probes import until_connected
 from tracegen.amberio.cluster.procedures.operator import Operator
 from tracegen.amberio.cluster.procedures.script import MembershipScript
 from tracegen.amberio.cluster.scripting import BrokenPromise
-from tracegen.amberio.load.origin_audit import audit, drain, finalized_early
+from tracegen.amberio.load.origin_audit import audit, drain, finalized_early, remaining_link
 from tracegen.amberio.load.shared_origin.buckets import SharedBucketClients
 from tracegen.amberio.load.shared_origin.misbehaviour import FlawClients, ReadLimitAudit
 from tracegen.amberio.load.workload.api import api_of
@@ -288,16 +288,11 @@ class OriginAudit(_OfScenario):
 
     async def stop(self) -> list[str]:
         """Require that the backlog is shipped over a link that has stayed slow, and then lift the link's limit."""
-        origin = self.context.cluster.origin
-        routes = [origin.route(node).faults for node in self.scenario.nodes] if origin else []
-        link = next((route.link for route in routes if route.link), None)
         try:
-            return await drain(self.shared, link, self.scenario.cluster.factor) if link else []
+            with remaining_link(self.context.cluster) as link:
+                return await drain(self.shared, link, self.scenario.cluster.factor) if link else []
         except BrokenPromise as error:
             return [f"the backlog cannot be audited: {error}"]
-        finally:
-            for route in routes:
-                route.lift_link()
 
     async def final(self) -> list[str]:
         self.context.notify("comparing the origin with what clients may read")

@@ -21,7 +21,7 @@ FREQUENCIES: Final[Mapping[str, float]] = {
     **{"narrow": 420, "narrow-cluster": 55, "incidents": 15, "store": 20},
     **{"cluster:faults": 11, "cluster:damage": 7, "cluster:rolling": 6, "cluster:brief-membership": 6, WRITTEN: 5},
     **{"cluster:erasure": 5, "cluster:cache": 4, "cluster:disks": 3, "cluster:glitches": 3, "cluster:lookups": 2},
-    **{"cluster:uplink": 3, "cluster:s3-errors": 3, "volumes": 1, "log-tier": 1},
+    **{"cluster:uplink": 3, "cluster:cache-uplink": 2, "cluster:s3-errors": 3, "volumes": 1, "log-tier": 1},
 }
 """The approximate number of runs of each target in 1,000 CPU-seconds of an undirected search.
 

@@ -28,8 +28,8 @@ from tracegen.runner.run import execute
 NAME: Final = "sim"
 TIMEOUT_S: Final = 300.0
 """The virtual seconds that a run may take beyond its load; a task that still waits then will wait forever."""
-SHIPPING_S: Final = 24 * 3600.0
-"""The additional time for a backlog on a slow link, which `origin_audit.drain` bounds by the backlog's size."""
+SLOW_LINK_S: Final = 24 * 3600.0
+"""The additional time for the transfers on a link that stays slow, which `origin_audit.allowed_s` bounds."""
 
 
 def simulate(
@@ -64,8 +64,8 @@ def simulate(
         return report
     is_small, has_few_keys = scenario.cluster.limits == "small", len(scenario.keys) <= FEW_KEYS
     advanced = draw_advanced(seed, is_small=is_small, has_few_keys=has_few_keys)
-    shipping_s = SHIPPING_S if any(fault.until == "shipped" for fault in scenario.faults) else 0.0
-    with simulation(seed, scenario.duration_s + shipping_s + TIMEOUT_S) as sim:
+    link_s = SLOW_LINK_S if any(fault.until == "recovered" for fault in scenario.faults) else 0.0
+    with simulation(seed, scenario.duration_s + link_s + TIMEOUT_S) as sim:
         deployment = SimDeployment(
             sim,
             run_paths,

@@ -86,6 +86,7 @@ PROFILES: Final[Mapping[str, SimTarget]] = {
     "uplink": SimTarget("faults, and a backlog to ship over a slow, shared link", generator=extensions.slow_link),
     "s3-errors": SimTarget("faults, and an origin's 409, 500 or error in a 200", generator=extensions.s3_errors),
     "cache": SimTarget("two shared buckets and a foreign writer, under faults", generator=extensions.shared_buckets),
+    "cache-uplink": SimTarget("the same, with transfers on a slow, shared link", generator=extensions.shared_slow_link),
 }
 """The profiles of the target `cluster`. They differ only in how a seed draws the scenario."""
 

@@ -17,6 +17,7 @@ from tracegen.amberio.cluster.origin.s3 import location
 from tracegen.amberio.cluster.probes import until_connected
 from tracegen.amberio.cluster.procedures.operator import Operator
 from tracegen.amberio.cluster.scripting import TIMEOUT_S
+from tracegen.amberio.load.origin_audit import remaining_link
 from tracegen.amberio.load.shared_origin.events import OriginEvents
 from tracegen.amberio.load.shared_origin.requests import (
     ASKING_MIX,
@@ -27,6 +28,7 @@ from tracegen.amberio.load.shared_origin.requests import (
     Client,
     Requests,
 )
+from tracegen.amberio.load.shared_origin.slow_link import SlowLinkAudit
 from tracegen.amberio.load.workload.mix import pause
 from tracegen.amberio.scenarios.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.core.calling import together
@@ -122,6 +124,21 @@ class SharedBucketClients(Workload):
 
     async def until_recovered(self) -> None:
         await until_connected(self._cluster)
+
+    async def stop(self) -> list[str]:
+        """Require that transfers finish on a link that has stayed slow, and then lift the link's limit.
+
+        The result is always empty, because `post_mortem` reports the problems.
+        """
+        with remaining_link(self._cluster) as link:
+            if link:
+                audit = SlowLinkAudit(self._scenario, link, self._requests, self._operator)
+                for site in SITES:  # An old pin would count as ready until its next round.
+                    await self._unpin(site)
+                can_pin = self._origin.pins and self._origin.cache_bytes >= ROOMY_BYTES
+                await audit.check_downloads(SITES, SITES[0] if can_pin else None)
+                await audit.check_uploads(SITES[1])
+        return []
 
     async def final(self) -> list[str]:
         """Check that both buckets can read and write every key after the faults are healed.

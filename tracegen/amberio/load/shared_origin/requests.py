@@ -145,6 +145,10 @@ class Requests:
             self._record_renewal(client, prefix, invoke_us, is_over=False)
         return has_succeeded
 
+    def size_bytes(self, key: str) -> int:
+        """Return the size of the object that a client has last seen at a key, or 0 if that is unknown."""
+        return len(self._bodies.get(self._last_etags.get(key, ""), b""))
+
     def record(self, function: str, key: str, **fields: Any) -> None:
         """Add an operation to the history. `fields` are those of `Operation`."""
         operation = Operation(id=next(self._numbers), function=function, key=key, **fields)
@@ -165,8 +169,7 @@ class Requests:
         if kind == "acl":  # Its response does not say where it came from.
             request.argument["is_stale"] = self._origin.serves_stale
         if kind == "range":
-            size_bytes = len(self._bodies.get(self._last_etags.get(key, ""), b""))
-            first, last = sometimes_aligned(*(self._rng.randint(1, size_bytes + 1) for _ in range(2)))
+            first, last = sometimes_aligned(*(self._rng.randint(1, self.size_bytes(key) + 1) for _ in range(2)))
             ranges = {f"{first}-{last}": (first, last + 1), f"{first}-": (first, None), f"-{last}": (-last, None)}
             text, request.span = self._rng.choice(list(ranges.items()))
             request.headers["range"] = f"bytes={text}"

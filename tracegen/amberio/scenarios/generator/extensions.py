@@ -31,6 +31,7 @@ from tracegen.amberio.scenarios.scenario import (
     scenario_files,
 )
 from tracegen.backends.origin_flaws import FLAWS
+from tracegen.core.bandwidth import BYTES_PER_MBIT
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import LOSES_COPIES, ORIGIN_NEMESES
 
@@ -369,6 +370,25 @@ def _small_with_origin(seed: int) -> AmberioScenario:
     return replace(scenario, origin=replace(scenario.origin, rules=rules))
 
 
+def _draw_link(rng: random.Random, duration_s: float) -> FaultSpec:
+    up, down, round_trip_ms = rng.choice(MBIT_PER_S), rng.choice(MBIT_PER_S), rng.choice(ROUND_TRIPS_MS)
+    link = FaultSpec("origin_bandwidth", 0.0, duration_s, target="all", until="recovered")
+    return replace(link, up_mbit_per_s=up, down_mbit_per_s=down, round_trip_ms=round_trip_ms)
+
+
+def _link_sizes(body_bytes: int) -> tuple[SizeRange, ...]:
+    return SizeRange(1, 1, 2000), SizeRange(4, body_bytes // 2, body_bytes)
+
+
+def _for_minutes(shape: ClusterShape) -> ClusterShape:
+    """Return the shape of a cluster that waits for a slow link.
+
+    Frequent passes over parts and tombstones would take most of the CPU time of a run that lasts for minutes. Small
+    limits are meant for small bodies, and would make a single read outlast the clients' timeout.
+    """
+    return replace(shape, slots=2, limits="usual", parts_grace_s=0.0, tombstone_grace_s=0.0)
+
+
 def slow_link(seed: int) -> AmberioScenario:
     """Return a random scenario whose nodes share a slow link to their origin, until they have shipped everything.
 
@@ -377,9 +397,7 @@ def slow_link(seed: int) -> AmberioScenario:
     """
     rng = random.Random(f"{seed}/swarm/link")
     scenario = _small_with_origin(seed)
-    up, down, round_trip_ms = rng.choice(MBIT_PER_S), rng.choice(MBIT_PER_S), rng.choice(ROUND_TRIPS_MS)
-    link = FaultSpec("origin_bandwidth", 0.0, scenario.duration_s, target="all", until="shipped")
-    link = replace(link, up_mbit_per_s=up, down_mbit_per_s=down, round_trip_ms=round_trip_ms)
+    link = _draw_link(rng, scenario.duration_s)
     load, body_bytes = scenario.workload, rng.choice(LINK_BODY_BYTES)
     clients = load.clients_per_node * scenario.cluster.nodes
     load = replace(
@@ -389,13 +407,11 @@ def slow_link(seed: int) -> AmberioScenario:
         rate_per_s=round(LINK_OPERATIONS / scenario.duration_s, 1),
         think_ms=round(1000 * scenario.duration_s * clients / LINK_OPERATIONS, 1),
         mix={**load.mix, "put": sum(load.mix.values())},
-        sizes=(SizeRange(1, 1, 2000), SizeRange(4, body_bytes // 2, body_bytes)),
+        sizes=_link_sizes(body_bytes),
     )
     return replace(
         scenario,
-        # Frequent passes over parts and tombstones would take most of the CPU time of a run that lasts for minutes.
-        # Small limits are meant for small bodies, and would make a single read outlast the clients' timeout.
-        cluster=replace(scenario.cluster, slots=2, limits="usual", parts_grace_s=0.0, tombstone_grace_s=0.0),
+        cluster=_for_minutes(scenario.cluster),
         workload=load,
         origin=replace(scenario.origin, request_lifetime_s=REQUEST_LIFETIME_S_MAX),
         faults=(link, *(fault for fault in scenario.faults if fault.nemesis != "origin_late")),
@@ -425,6 +441,13 @@ FLAW_SHARE: Final = 0.5
 """The share of the seeds whose store deviates from S3."""
 EVENTS_SHARE: Final = 0.5
 """The share of the seeds with the longest TTL whose origin sends events. A short TTL would hide a missed event."""
+SLOW_KEYS: Final = 4
+BODY_S: Final = (3.0, 35.0)
+"""The choices for the time in which a slow link carries the largest body.
+
+With the longer one, concurrent transfers take more than a minute. Longer runs are costly, as an idle node traces too.
+"""
+CACHED_BODY_BYTES_MAX: Final = 2_500_000
 
 
 def shared_buckets(seed: int) -> AmberioScenario:
@@ -464,6 +487,29 @@ def shared_buckets(seed: int) -> AmberioScenario:
     shared = replace(shared, pins=rng.random() < PINS_SHARE)
     scenario = replace(scenario, duration_s=duration_s, origin=NO_ORIGIN, shared_origin=shared)
     return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
+
+
+def shared_slow_link(seed: int) -> AmberioScenario:
+    """Return a random scenario of shared buckets on a slow link, over which cold reads, a pin and uploads must end."""
+    rng = random.Random(f"{seed}/swarm/shared link")
+    drawn = (shared_buckets(seed + turn * REDRAW_STRIDE) for turn in count())
+    scenario = next(each for each in drawn if each.cluster.nodes <= 3 and each.cluster.changes == "none")
+    link, shared = _draw_link(rng, scenario.duration_s), scenario.shared_origin
+    slower_rate = BYTES_PER_MBIT * min(link.up_mbit_per_s, link.down_mbit_per_s)
+    sizes = _link_sizes(min(int(slower_rate * rng.choice(BODY_S)), CACHED_BODY_BYTES_MAX))
+    assert shared is not None
+    if rng.random() < PINS_SHARE:
+        shared = replace(shared, pins=True, cache_bytes=max(CACHE_BYTES))
+    return replace(
+        scenario,
+        name=f"swarm-{seed}",
+        description=f"What seed {seed} draws.",
+        seed=seed,
+        cluster=_for_minutes(scenario.cluster),
+        workload=replace(scenario.workload, keys=SLOW_KEYS, sizes=sizes),
+        shared_origin=shared,
+        faults=(link, *scenario.faults),
+    )
 
 
 def _flaw(seed: int) -> str:
