@@ -113,12 +113,12 @@ def _measure_all(cells: Sequence[Cell], seconds: float, side_by_side: int) -> di
     """Measure cells in several processes. The direct cells come first, because their times bound the others."""
     context = get_context("spawn")
     with context.Manager() as manager, ProcessPoolExecutor(side_by_side, context) as pool:
-        start = partial(pool.submit, _measure, manager.Lock(), seconds)
-        futures = {cell: start(cell, JOB_S) for cell in cells if cell.column == DIRECT}
+        measure = partial(_measure, manager.Lock(), seconds)
+        futures = {cell: pool.submit(measure, cell, JOB_S) for cell in cells if cell.column == DIRECT}
         for cell in (cell for cell in cells if cell.column != DIRECT):
             direct = futures[cell._replace(column=DIRECT)].result()
             direct_s = seconds if isinstance(direct, str) else max(direct.values())
-            futures[cell] = start(cell, BOUND_FACTOR * direct_s + BOUND_EXTRA_S)
+            futures[cell] = pool.submit(measure, cell, BOUND_FACTOR * direct_s + BOUND_EXTRA_S)
         return {cell: future.result() for cell, future in futures.items()}
 
 

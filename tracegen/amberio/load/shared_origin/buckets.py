@@ -137,6 +137,7 @@ class SharedBucketClients(Workload):
                     await self._unpin(site)
                 can_pin = self._origin.pins and self._origin.cache_bytes >= ROOMY_BYTES
                 await audit.check_downloads(SITES, SITES[0] if can_pin else None)
+                await self._unpin(SITES[0])  # The final outage needs a pin whose entries are younger than the TTL.
                 await audit.check_uploads(SITES[1])
         return []
 
