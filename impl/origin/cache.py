@@ -35,6 +35,7 @@ from impl.origin.pages.written import ProvisionalItems, WrittenPages
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import Misses, body_of
+from impl.origin.turns import Turns
 from impl.storage.layout import cache_file, delete_cache
 from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE
 from impl.tracing.tracer import open_shared_trace
@@ -59,6 +60,8 @@ class Cache(Job):
         self.store = store
         self._context = context
         self.origins = origins
+        self.turns = Turns(context)
+        origins.follow_links(self.turns.serve)
         self._calls = CacheCalls(context, self.respond)
         self.pages = Pages(context, self._calls, read_budget)
         self._provisional = ProvisionalItems(self.pages, store)
@@ -84,6 +87,7 @@ class Cache(Job):
 
     async def close(self) -> None:
         await self._calls.close()
+        await self.turns.close()
         await self.origins.close()
         await self.store.close()
 

@@ -34,7 +34,6 @@ from impl.origin.definition import (
     origin_of,
 )
 from impl.origin.environment import OriginEnvironment
-from impl.origin.turns import Turns
 
 PROBE_S: Final = 5.0
 
@@ -63,7 +62,7 @@ class Origins(Job):
         self._unseal = unseal
         self._directories = context.directories
         self.links: dict[str, OriginLink] = {}
-        self.turns = Turns(context)
+        self._on_link: Callable[[OriginLink], None] = lambda _: None
         self.event_queues: dict[str, str] = {}
         """The URL of each bucket's event queue, as of the last call of `note`."""
         self.pinned: set[str] = set()
@@ -77,11 +76,17 @@ class Origins(Job):
         for disk in self._directories.by_number.values():
             yield f"disk {disk.number} of this node", without_links(Location(directory=str(disk.path)))
 
+    def follow_links(self, on_link: Callable[[OriginLink], None]) -> None:
+        """Call a function with each link that exists, and with each later one. This replaces any earlier function."""
+        self._on_link = on_link
+        for link in self.links.values():
+            on_link(link)
+
     def link(self, bucket: str) -> OriginLink:
         """Return the breaker and the counters of a bucket's origin."""
         if bucket not in self.links:
             self.links[bucket] = OriginLink(self._clock, bucket)
-            self.turns.serve(self.links[bucket])
+            self._on_link(self.links[bucket])
         return self.links[bucket]
 
     async def of(self, bucket: str) -> Origin | None:
@@ -189,7 +194,6 @@ class Origins(Job):
     async def close(self) -> None:
         for link in self.links.values():
             link.breaker.cancel_probes()
-        await self.turns.close()
         await self.connector.close()
 
     def collect(self) -> Iterator[Metric]:

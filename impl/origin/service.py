@@ -73,7 +73,7 @@ class CacheService:
             case calls.ListShipments():
                 return await self._tiering.running.respond(call)
             case calls.AwaitTurn():
-                return await self.cache.origins.turns.respond(call)
+                return await self.cache.turns.respond(call)
             case _ if isinstance(call, calls.PinCall):
                 return await self.pins.respond(call)
             case _:

@@ -14,7 +14,7 @@ def test_a_request_is_handled_before_the_closing_or_never(turns: int) -> None:
         handled.append(asyncio.current_task())
         connection.reset()
 
-    async def close_after_turns() -> set[asyncio.Task[None]]:
+    async def close_after_turns() -> set[object]:
         proxy = S3Proxy(handle)
         await proxy.open()
         with socket.create_connection(proxy.address) as client:
@@ -27,5 +27,5 @@ def test_a_request_is_handled_before_the_closing_or_never(turns: int) -> None:
                 await asyncio.sleep(0)
         return known
 
-    handled: list = []
+    handled: list[object] = []
     assert asyncio.run(close_after_turns()) >= set(handled)
