@@ -1,4 +1,4 @@
-"""A staged upload that the origin will not let this release continue is begun again, without a quarantine.
+"""A staged upload is begun again, without a quarantine, only if the origin will never let it continue.
 
 Release 1.0 declared SHA-256 checksums for each upload. S3 then refuses parts and completions that lack them.
 """
@@ -57,3 +57,26 @@ def test_an_upload_that_demands_checksums_after_an_upgrade_is_begun_again(
 
     play(tmp_path, [Rule(first_upload_is_of_old_release, "")], script, mode="write_back")
     assert refused and len(uploads) == 2
+
+
+@pytest.mark.parametrize("refused_request", ["partNumber=2", "POST"])
+def test_an_upload_keeps_its_parts_while_the_key_has_expired(refused_request: str, tmp_path: Path) -> None:
+    first_parts, refusals = list[str](), list[str]()
+
+    def key_expires_twice(_: ProviderStore, request: StoreRequest, __: Execute) -> Response | None:
+        if "/large?" not in request.target or not (upload := upload_of(request)):
+            return None
+        if "partNumber=1" in request.target:
+            first_parts.append(upload)
+        if refused_request not in f"{request.method} {request.target}" or len(refusals) == 2:
+            return None
+        refusals.append(upload)
+        return s3_error(400, "ExpiredToken")
+
+    async def script(photos: Photos) -> None:
+        await photos.must(200, "PUT", "large", BODY)
+        await until("both requests were refused", lambda: len(refusals) == 2)
+        assert (await photos.at_origin()).get("large") == BODY
+
+    play(tmp_path, [Rule(key_expires_twice, "")], script, mode="write_back")
+    assert len(first_parts) == 1

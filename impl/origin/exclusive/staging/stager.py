@@ -20,6 +20,7 @@ from impl.base.errors import (
     OriginChanged,
     OriginRefused,
     OriginUnavailable,
+    OriginUnusable,
     ReplacedMeanwhile,
     WithoutTracebacks,
 )
@@ -156,7 +157,8 @@ class Stager:
             await (self._try_to_save(failed) if failed.failures < FAILURES_MAX else self.abort(failed))
             raise
         except (NotAtOrigin, OriginRefused) as error:
-            await self.abort(upload)
+            if _ends_upload(error):
+                await self.abort(upload)
             if isinstance(error, OriginRefused):
                 raise
             raise UploadLost(f"the upload of {upload.path!r} cannot be completed: {error}") from error
@@ -227,7 +229,7 @@ class Stager:
             window.cancel()
         if window.failure is None:
             return progress
-        if not is_saved or isinstance(window.failure, OriginRefused | NotAtOrigin):
+        if not is_saved or _ends_upload(window.failure):
             await self.abort(upload)
         if isinstance(window.failure, NotAtOrigin):
             return None
@@ -300,6 +302,11 @@ def needs_staging(tier: OriginTier, head: Head) -> bool:
     size_bytes = labels.object_bytes(head)
     is_too_slow = COMPLETE in own_operations(head) and tier.monitor.link.uploads.expected_s(size_bytes) > PUT_S_MAX
     return is_too_slow or size_bytes > tier.origin_bucket.part_bytes(0)
+
+
+def _ends_upload(error: BaseException) -> bool:
+    """Return whether an error shows that an upload cannot go on. A rejection of the cluster's key does not."""
+    return isinstance(error, OriginRefused | NotAtOrigin) and not isinstance(error, OriginUnusable)
 
 
 def _key_of(tier: OriginTier, upload: StagedUpload) -> str:
