@@ -62,7 +62,7 @@ class Origins(Job):
         self._unseal = unseal
         self._directories = context.directories
         self.links: dict[str, OriginLink] = {}
-        self._on_link: Callable[[OriginLink], None] = lambda _: None
+        self._followers: list[Callable[[OriginLink], None]] = []
         self.event_queues: dict[str, str] = {}
         """The URL of each bucket's event queue, as of the last call of `note`."""
         self.pinned: set[str] = set()
@@ -77,8 +77,8 @@ class Origins(Job):
             yield f"disk {disk.number} of this node", without_links(Location(directory=str(disk.path)))
 
     def follow_links(self, on_link: Callable[[OriginLink], None]) -> None:
-        """Call a function with each link that exists, and with each later one. This replaces any earlier function."""
-        self._on_link = on_link
+        """Call a function with each link that exists, and with each later one."""
+        self._followers.append(on_link)
         for link in self.links.values():
             on_link(link)
 
@@ -86,7 +86,8 @@ class Origins(Job):
         """Return the breaker and the counters of a bucket's origin."""
         if bucket not in self.links:
             self.links[bucket] = OriginLink(self._clock, bucket)
-            self._on_link(self.links[bucket])
+            for on_link in self._followers:
+                on_link(self.links[bucket])
         return self.links[bucket]
 
     async def of(self, bucket: str) -> Origin | None:

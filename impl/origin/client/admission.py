@@ -132,8 +132,7 @@ class TransferLimit:
         """The size and the time of the fastest transfer, for each power of two."""
         self._seen_alone: set[int] = set()
         """The keys of `_best` for which a transfer has run alone. Any other best time may be that of a crowded link."""
-        self._best_since_s = clock.monotonic_s()
-        self._moved_s = self._crowded_s = self._started_s = -math.inf
+        self._best_since_s = self._moved_s = self._crowded_s = self._started_s = -math.inf
         self._bytes_per_s = math.inf
 
     @property
@@ -238,7 +237,9 @@ class TransferLimit:
         self._moved_s = now_s = self._clock.monotonic_s()
         if size_bytes > SMALL_BYTES:
             self._bytes_per_s = size_bytes / took_s
-        if self._window_bytes == WINDOW_BYTES_MIN and now_s - self._best_since_s > BEST_KEPT_S:
+        if not self._best:
+            self._best_since_s = now_s
+        elif self._window_bytes == WINDOW_BYTES_MIN and now_s - self._best_since_s > BEST_KEPT_S:
             self._best, self._best_since_s = {}, now_s  # The node can do no better, so the link may be slower now.
             self._seen_alone.clear()
             self.round_trip_s = 0.0

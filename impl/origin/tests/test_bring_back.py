@@ -94,7 +94,9 @@ def node(register: Any, bodies: Any, lags: bool = False) -> Node:
         if lags or register.head_now != shipped:
             raise Overloaded("too much waits for the origin")
 
-    shipped, context = register.head_now, context_of(topology=seen_by("n1", GROUP), clock=Clock(), random=FixedRandom())
+    disks = Mock(serving=())
+    context = context_of(topology=seen_by("n1", GROUP), clock=Clock(), random=FixedRandom(), disks=disks)
+    shipped = register.head_now
     restorer = Restorer(context, AsyncMock(), register, register, Mock(), bodies, bodies)
     tiering = Mock(restorer=restorer, writer=register, through=AsyncMock(), check_free_space=check_free_space)
     return Node(context, OriginStore(context, RegisterStore(context, Mock()), tiering, AsyncMock()))
