@@ -343,3 +343,22 @@ def test_overlapping_ranges_in_pages_of_both_sizes_return_the_right_bytes(tmp_pa
         await edge.read("a")
 
     simulate(script, tmp_path)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("size_bytes", [200 * KIB, 600 * KIB])
+def test_lookups_on_a_slow_link_abandon_no_response_unless_the_speed_is_unknown(
+    size_bytes: int, tmp_path: Path
+) -> None:
+    async def script(edge: Edge) -> None:
+        for key in "abcdef":
+            edge.store(key, size_bytes)
+        await edge.attach("write_back", 2)
+        if size_bytes > 256 * KIB:
+            edge.store("shows the speed", MIB)
+            await edge.read("shows the speed")
+        before_bytes = edge.link.down.sent_bytes
+        await asyncio.gather(*(edge.read(key) for key in "abcdef"))
+        assert edge.link.down.sent_bytes - before_bytes < 6 * (size_bytes + 4 * KIB)
+
+    simulate(script, tmp_path, nodes=1)

@@ -39,6 +39,7 @@ from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels
 from impl.origin.bucket.interface import Fetched, OriginObject
+from impl.origin.client.admission import SMALL_BYTES
 from impl.origin.client.exchange import in_exchange
 from impl.origin.client.link import SILENT_AFTER_S
 from impl.origin.exclusive.fetcher import body_at
@@ -445,10 +446,13 @@ def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> W
 
 
 async def _first_bytes(fetched: Fetched) -> bytes:
-    """Return the chunks that arrive within FIRST_BYTES_S. A body that is stored inline is returned whole."""
+    """Return the chunks that arrive within FIRST_BYTES_S. A small body is returned whole.
+
+    Closing a response wastes the bytes that are already on their way, which may be all of a small body.
+    """
     chunks = [await anext(fetched.chunks, b"")]  # The first chunk has come with the headers.
     with suppress(TimeoutError):
-        async with asyncio.timeout(FIRST_BYTES_S if fetched.about.size_bytes > INLINE_BODY_BYTES_MAX else None):
+        async with asyncio.timeout(FIRST_BYTES_S if fetched.stop > SMALL_BYTES else None):
             while chunk := await anext(fetched.chunks, b""):
                 chunks.append(chunk)
     return b"".join(chunks)
@@ -459,8 +463,11 @@ async def _ask(
 ) -> tuple[OriginObject, bytes | None] | None:
     """Return the origin's object for a path and up to `body_bytes` of its body, or None if there is no object.
 
-    If `body_bytes` is 0, the request is a HEAD and the body is None.
+    If `body_bytes` is 0, the request is a HEAD and the body is None. On a link that is known to be too slow for
+    `body_bytes`, only the size of an inline body is requested.
     """
+    if tier.monitor.link.downloads.expected_s(body_bytes) > FIRST_BYTES_S:
+        body_bytes = INLINE_BODY_BYTES_MAX
     try:
         async with asyncio.timeout(timeout_s):
             if not body_bytes:
