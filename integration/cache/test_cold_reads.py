@@ -353,9 +353,9 @@ def test_lookups_on_a_slow_link_abandon_no_response_unless_the_speed_is_unknown(
     async def script(edge: Edge) -> None:
         for key in "abcdef":
             edge.store(key, size_bytes)
+        edge.store("shows the speed", MIB)
         await edge.attach("write_back", 2)
         if size_bytes > 256 * KIB:
-            edge.store("shows the speed", MIB)
             await edge.read("shows the speed")
         before_bytes = edge.link.down.sent_bytes
         await asyncio.gather(*(edge.read(key) for key in "abcdef"))
