@@ -132,7 +132,7 @@ class Cache(Job):
             case calls.ReadPages():
                 return await self._ranges.read(call)
             case calls.PeekPages():
-                return await self.blocks.peek(call)
+                return await self._ranges.peek(call)
             case calls.DropPages():
                 await self._ranges.drop(call)
             case calls.PutPages():

@@ -150,14 +150,14 @@ class Blocks:
         `ReadPages` says when the result has only the first bytes, or none. Raises Overloaded if too many pages wait for
         the origin, and the errors of `FetchRange`.
         """
-        if call.urgency == "guess" and self._downloads_of(call.body).expected_s(self._block_bytes) > GUESS_S:
+        if call.urgency == "guess" and self._is_slow(call.body):
             return PagesRead(b"", is_hit=False)
         result = await self._read(call, may_fetch=True)
         assert result is not None
         return result
 
     async def read_known(self, call: ReadPages) -> PagesRead | None:
-        """Execute a call as `read` does if each of its pages is cached or being fetched, and otherwise return None."""
+        """Execute a call as `read` does if each page is cached or being fetched for a client, or else return None."""
         return await self._read(call, may_fetch=False)
 
     def rounded(self, span: range) -> range:
@@ -241,6 +241,8 @@ class Blocks:
         pages = dict(self._pages_in(cached))
         pending = {name: page for name, page in earlier.items() if name not in pages}
         missing = [name for name in names if name not in pages and name not in pending]
+        if not may_fetch and self._is_behind_background(pending):
+            return None
         for run in self._consecutive([name for name in missing if name not in self._fetches]):
             if not may_fetch:
                 return None
@@ -271,16 +273,26 @@ class Blocks:
 
     async def _wait(self, call: ReadPages, first: Name, pending: Mapping[Name, _Pending]) -> None:
         """Keep the fetches of a call's pages going, and wait until the call should return."""
+        is_held_up = self._is_slow(call.body) and self._is_behind_background(pending)
+        first_s = PROMPT_S if is_held_up and len(pending) <= self._small_pages else REPEAT_S
         for fetch in dict.fromkeys(self._fetches[name] for name in pending if name in self._fetches):
             fetch.wanted_until_s = max(fetch.wanted_until_s, asyncio.get_running_loop().time() + WANTED_S)
             if call.urgency == "client":
                 fetch.transfer.promote()
         needs_first = call.urgency == "client" and not call.is_prompt and first in pending
-        if needs_first and not (await asyncio.wait((pending[first],), timeout=REPEAT_S))[0]:
+        if needs_first and not (await asyncio.wait((pending[first],), timeout=first_s))[0]:
             return
         await asyncio.wait(
             pending.values(), timeout=PROMPT_S if call.is_prompt or call.urgency == "client" else REPEAT_S
         )
+
+    def _is_slow(self, body: Body) -> bool:
+        return self._downloads_of(body).expected_s(self._block_bytes) > GUESS_S
+
+    def _is_behind_background(self, pending: Mapping[Name, _Pending]) -> bool:
+        """Return whether a background fetch has yet to bring one of these pages."""
+        lacking = (self._fetches.get(name) for name, page in pending.items() if not page.done())
+        return any(fetch and fetch.transfer.is_background for fetch in lacking)
 
     def _expedite(self, call: ReadPages, names: Sequence[Name], awaited: _Pending) -> None:
         """Move the first pages of a client's call to a small fetch, unless they are about to arrive."""
@@ -361,10 +373,11 @@ class Blocks:
         """Return consecutive pages from any node that holds them for a pin, or cached them while this one was down."""
         start, stop = names[0].start, self._end(body, names[-1])
         whole = _rounded(range(start, stop), self._whole_page_bytes)
-        call = PeekPages(body, whole.start, min(whole.stop, body.size_bytes))
-        partition = partition_of(body.origin_id, body.key, call.start // self._block_bytes)
-        content = await self._calls.search(partition, call, asks_all=asks_all)
-        return self._pages_in({names[0]: content[start - whole.start : stop - whole.start]})
+        partition = partition_of(body.origin_id, body.key, start // self._block_bytes)
+        for first, last in dict.fromkeys(((whole.start, min(whole.stop, body.size_bytes)), (start, stop))):
+            if content := await self._calls.search(partition, PeekPages(body, first, last), asks_all=asks_all):
+                return self._pages_in({names[0]: content[start - first : stop - first]})
+        return iter(())
 
     async def _download(self, fetch: _Fetch, adopted: Pieces | None, receive: Callable[[_Page], None]) -> None:
         """Pass the lacking pages of a fetch to `receive`, which removes them, until none is lacking or wanted.

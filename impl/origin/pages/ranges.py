@@ -13,7 +13,7 @@ from typing import Final
 from impl.config.limits import AdvancedSettings
 from impl.origin.client.admission import TransferLimit
 from impl.origin.pages.blocks import Blocks
-from impl.origin.pages.calls import Body, DropPages, PagesRead, PutPages, ReadPages
+from impl.origin.pages.calls import Body, DropPages, PagesRead, PeekPages, PutPages, ReadPages
 from impl.origin.pages.pages import SEQUENCE_BYTES, SEQUENCES_MAX
 
 SMALL_PAGE_BYTES: Final = 2048
@@ -24,7 +24,7 @@ UNNOTICED_S: Final = 0.005
 
 
 class Ranges:
-    """The handler of the calls that read, put and drop pages of either size.
+    """The handler of the calls that read, peek at, put and drop pages of either size.
 
     `blocks_with` returns a new `Blocks` for a size of pages. `downloads_of` is as for `Blocks`.
     """
@@ -50,9 +50,15 @@ class Ranges:
         is_sequential = self._follow(call) >= SEQUENCE_BYTES
         if result := await self.whole.read_known(call) or await self.small.read_known(call):
             return result
-        if is_sequential or self.whole.is_aligned(call.body, span) or self._is_cut_by_block(call):
+        began_whole = call.is_continued and call.start % self.whole.page_bytes == 0
+        if is_sequential or began_whole or self.whole.is_aligned(call.body, span) or self._is_cut_by_block(call):
             return await self.whole.read(call)
         return await self.blocks_for(span, self._downloads_of(call.body)).read(call)
+
+    async def peek(self, call: PeekPages) -> PagesRead:
+        """Execute a call as `Blocks.peek` does, with the pages to which its range is aligned."""
+        is_whole = self.whole.is_aligned(call.body, range(call.start, call.stop))
+        return await (self.whole if is_whole else self.small).peek(call)
 
     async def put(self, call: PutPages) -> None:
         """Cache the whole pages among the call's bytes, and also the small pages if the bytes were fetched as such."""
@@ -85,7 +91,8 @@ class Ranges:
             return 0
         before = self._sequences.pop(call.body, None)
         start = before.start if before and before.stop == call.start else call.start
-        self._sequences[call.body] = range(start, call.stop)
+        if call.stop < call.body.size_bytes:
+            self._sequences[call.body] = range(start, call.stop)
         if len(self._sequences) > SEQUENCES_MAX:
             self._sequences.popitem(last=False)
         return call.start - start
