@@ -132,7 +132,7 @@ class TransferLimit:
         """The size and the time of the fastest transfer, for each power of two."""
         self._seen_alone: set[int] = set()
         """The keys of `_best` for which a transfer has run alone. Any other best time may be that of a crowded link."""
-        self._best_since_s = self._moved_s = self._crowded_s = self._started_s = -math.inf
+        self._best_since_s = self._moved_s = self._bulk_moved_s = self._crowded_s = self._started_s = -math.inf
         self._bytes_per_s = math.inf
 
     @property
@@ -152,8 +152,8 @@ class TransferLimit:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no transfer has begun or made progress within IDLE_S."""
-        return self._clock.monotonic_s() - max(self._moved_s, self._started_s) >= IDLE_S
+        """Whether no transfer has begun within IDLE_S, and no body that is too large for a closed window has moved."""
+        return self._clock.monotonic_s() - max(self._bulk_moved_s, self._started_s) >= IDLE_S
 
     @property
     def needs_turn(self) -> bool:
@@ -220,9 +220,11 @@ class TransferLimit:
         """Record that another node is making progress in its turn, so that the link has not stalled."""
         self._moved_s = self._clock.monotonic_s()
 
-    def moved(self) -> None:
-        """Record that a piece of a body has crossed the link, and report that to `watching_progress`."""
+    def moved(self, body_bytes: float = math.inf) -> None:
+        """Record that a piece of a body of this size has crossed the link, and report that to `watching_progress`."""
         self._moved_s = self._clock.monotonic_s()
+        if body_bytes > WINDOW_BYTES_MIN:  # Clients' small requests must not hide a transfer that hangs.
+            self._bulk_moved_s = self._moved_s
         if on_progress := _PROGRESS.get():
             on_progress()
 

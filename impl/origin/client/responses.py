@@ -187,6 +187,7 @@ class OriginResponse:
         is_object = self._request.is_read and self._request.key is not None and self.status < 300
         bytes_per_s = self._bytes_per_s if self._request.is_read else 0
         left_bytes = len(self.extent()[0]) if self.status == 206 and self._request.method == "GET" else None
+        body_bytes = left_bytes or _length_in(self.headers)
         try:
             while piece := await self._read_piece():
                 if left_bytes is not None and (left_bytes := left_bytes - len(piece)) < 0:
@@ -196,7 +197,7 @@ class OriginResponse:
                 link.breaker.answered()  # On a full link, a new request may wait long for its first byte.
                 for burst in bursts(piece, bytes_per_s):
                     await link.down.spend(len(burst), bytes_per_s)
-                    link.downloads.moved()
+                    link.downloads.moved(body_bytes)
                     yield burst
             if left_bytes:
                 raise TransportError("a body does not have the size of its Content-Range", was_sent=True)
@@ -347,6 +348,13 @@ def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], d
     if request.is_relayed:
         return kind(message or text, reply)
     return kind(f"{text}: {message}" if message else text, reply)
+
+
+def _length_in(headers: Mapping[str, str]) -> int:
+    """Return the Content-Length, or 0 if there is no valid one."""
+    with suppress(KeyError, ValueError):
+        return int(headers["content-length"])
+    return 0
 
 
 def _redirection(headers: Mapping[str, str], document: bytes) -> str:

@@ -163,8 +163,8 @@ def test_only_a_transfer_that_gets_no_response_is_passed(is_moving: bool) -> Non
         limit.enqueue(8 * MIB, is_background=True)
         waiting = asyncio.create_task(limit.enqueue(MIB, is_background=True).wait())
         for _ in range(3 * int(IDLE_S)):
-            if is_moving:
-                limit.moved()
+            limit.moved(8 * MIB if is_moving else 1000)
+            limit.measured(1000, 0.1)
             await asyncio.sleep(1)
         assert waiting.done() != is_moving
 
