@@ -166,7 +166,7 @@ def flush(
                 is_slow = display.is_moving and time.monotonic() - began_s >= TIMEOUT_S
                 if not (wait or is_slow):
                     raise
-                display.show(str(error))
+                display.show(str(error), is_error=True)
                 time.sleep(POLL_S)
                 continue
             objects, size_bytes, failed = (
@@ -406,7 +406,7 @@ class _FlushDisplay:
     def __init__(self, session: Session, bucket: str, shown: ProgressStep) -> None:
         self._session, self._bucket, self._shown = session, bucket, shown
         self._shipping: Progress | None = None
-        self._state = ""
+        self._state, self._is_error = "", False
         self._ended = threading.Event()
 
     def __enter__(self) -> "_FlushDisplay":
@@ -420,8 +420,9 @@ class _FlushDisplay:
     def is_moving(self) -> bool:
         return self._shipping is not None and self._shipping.bytes_per_s > 0
 
-    def show(self, state: str) -> None:
-        self._state = state
+    def show(self, state: str, *, is_error: bool = False) -> None:
+        """Show a text after the rate. An error is shown only while nothing moves."""
+        self._state, self._is_error = state, is_error
         self._update()
 
     def _poll(self) -> None:
@@ -434,7 +435,8 @@ class _FlushDisplay:
             self._update()
 
     def _update(self) -> None:
-        details = "; ".join(filter(None, (*_speed(self._shipping), self._state)))
+        state = "" if self._is_error and self.is_moving else self._state
+        details = "; ".join(filter(None, (*_speed(self._shipping), state)))
         self._shown.update(f"flushing {self._bucket}{details and ': '}{details}")
 
 

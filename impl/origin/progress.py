@@ -7,6 +7,7 @@ gives their results to the commands and to the console. The counters follow each
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import pairwise
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -31,7 +32,7 @@ class Progress(msgspec.Struct, frozen=True):
 
     `bytes_per_s` is the average of the last ten seconds, and includes the transfers of clients. `remaining_s` is the
     time that `remaining_bytes` take at that rate, or null if either is 0. `summary` says the same in words. `warning`
-    is set if the remaining bytes have grown in each of the last two half minutes.
+    is set if the remaining bytes have grown in each of the last two half minutes, and have not fallen back meanwhile.
     """
 
     remaining_bytes: int
@@ -52,8 +53,8 @@ class Flow(msgspec.Struct, frozen=True):
     """A node's recent transfers with one origin.
 
     `share_bytes` is the node's backlog divided by the number of replicas, each of which has the same writes queued.
-    `begun_bytes` is what the node has sent of its unfinished shipments. Both are given for a minute ago, half a minute
-    ago, and now.
+    `begun_bytes` is what the node has sent of its unfinished shipments. Both are given for a minute ago, for the
+    smallest share of the last half minute, and for now.
     """
 
     fetched: Moved = Moved()
@@ -118,7 +119,7 @@ class Sampler(Job):
     def flow(self, link: OriginLink) -> Flow:
         """Return this node's recent transfers on a link."""
         samples = [*self._samples.get(link, ()), self._sample(link)]
-        trend = samples[0], samples[max(len(samples) - 1 - TREND_SAMPLES, 0)], samples[-1]
+        trend = samples[0], min(samples[-1 - TREND_SAMPLES :], key=attrgetter("share_bytes")), samples[-1]
         return Flow(
             _moved([(each.at_s, each.fetched_bytes) for each in samples]),
             _moved([(each.at_s, each.sent_bytes) for each in samples]),

@@ -89,3 +89,15 @@ def test_a_pins_remaining_bytes_fall_while_a_block_arrives(tmp_path: Path, mode:
 def test_a_backlog_that_has_been_sent_waits_for_the_origin_and_not_for_the_link() -> None:
     found = shipping([Flow(sent=Moved(RATE, 1), share_bytes=[RATE] * 3, begun_bytes=[0, 0, RATE])], 1)
     assert found and found.summary == "everything has been sent, but the origin has not confirmed it yet"
+
+
+def test_there_is_no_warning_if_the_backlog_has_just_been_empty(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> Any:
+        await attach(site, "write_back")
+        await asyncio.sleep(5)
+        for time_s, pause_s in ((15, 30), (30, 3)):
+            await site.client.must(200, "PUT", f"/edge/{time_s}", site.rng.randbytes(time_s * RATE))
+            await asyncio.sleep(pause_s)
+        return (await status_after(site, 0))["shipping"]
+
+    assert simulated(script, tmp_path, THREE)["warning"] is None
