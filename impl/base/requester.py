@@ -81,12 +81,12 @@ class Arrival(msgspec.Struct):
 
 ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)
 IN_BACKGROUND: Final[ContextVar[bool]] = ContextVar("in_background", default=False)
-"""Whether the current work only fills the cache. `is_for_client` cannot tell, because a body follows its response."""
+"""Whether the current work is bulk work, such as a pin or a flush, even if an operator's request waits for it."""
 
 
 @contextmanager
 def in_background() -> Iterator[None]:
-    """Make the downloads from origins that the block causes yield to those of clients."""
+    """Make the transfers with origins that the block causes yield to those of clients."""
     token = IN_BACKGROUND.set(True)
     try:
         yield
@@ -97,7 +97,7 @@ def in_background() -> Iterator[None]:
 def is_for_client() -> bool:
     """Return whether a client is waiting for the current work, as opposed to a background job."""
     arrival = ARRIVAL.get()
-    return arrival is not None and bool(arrival.at_ms)
+    return arrival is not None and bool(arrival.at_ms) and not IN_BACKGROUND.get()
 
 
 def current_read() -> Arrival | None:

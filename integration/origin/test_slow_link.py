@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from impl.config.schema import MIB
 from integration.origin.test_progress import RATE, THREE, attach, status_after
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.client.retrying import NO_RESPONSE
@@ -132,3 +133,68 @@ def test_a_retried_write_through_does_not_send_its_parts_again(tmp_path: Path, r
         return link.up.sent_bytes
 
     assert simulated(script, tmp_path, THREE, USUAL) < 205 * RATE
+
+
+def test_a_flush_ships_one_object_after_the_other_and_each_once(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> tuple[int, int]:
+        await attach(site, "write_back")
+        site.origin.share(link := SharedLink(RATE, RATE))
+        for number in range(10):
+            await site.client.must(200, "PUT", f"/edge/{number}", site.rng.randbytes(OBJECT_BYTES))
+        flush = asyncio.create_task(site.operator.flush("edge"))
+        await asyncio.sleep(3.5 * OBJECT_BYTES / RATE)
+        early = sum(key.removeprefix("edge/").isdigit() for key in site.origin.objects())
+        assert await flush == {}
+        await time_to_ship(site)
+        return early, link.up.sent_bytes
+
+    early, sent_bytes = simulated(script, tmp_path, THREE, USUAL)
+    assert early == 3 and sent_bytes < 10.9 * OBJECT_BYTES
+
+
+def test_a_small_range_does_not_wait_for_the_block_that_a_pin_is_fetching(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> float:
+        site.origin.hold([ExistingObject("edge/p/large", site.rng.randbytes(12 * MIB), "a/b")])
+        await attach(site, "shared")
+        await site.operator.call("admin:PinCache", bucket="edge", prefix="p/")
+        await asyncio.sleep(50)
+        began_s = asyncio.get_running_loop().time()
+        for start in (7 * MIB, 11 * MIB):
+            await site.client.must(206, "GET", "/edge/p/large", range=f"bytes={start}-{start + 99}")
+        return (asyncio.get_running_loop().time() - began_s) / 2
+
+    assert simulated(script, tmp_path, ONE, USUAL) < 0.5
+
+
+def test_a_range_that_was_read_beside_another_is_served_in_an_outage(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        site.origin.hold([ExistingObject("edge/large", site.rng.randbytes(2 * MIB), "a/b")])
+        await attach(site, "shared")
+        read = partial(site.client.must, 206, "GET", "/edge/large")
+        long = asyncio.create_task(read(range=f"bytes=0-{MIB}"))
+        await asyncio.sleep(3.5)
+        await read(range="bytes=1000000-1010000")
+        await long
+        site.origin.faults.outage = "refuses"
+        assert len((await read(range=f"bytes=0-{MIB}")).body) == MIB + 1
+
+    simulated(script, tmp_path, ONE, USUAL)
+
+
+def test_small_ranges_that_were_read_while_a_node_was_down_are_served_in_an_outage(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        async def read_all() -> None:
+            for at in range(24):
+                await site.client.must(206, "GET", f"/edge/{at}", at="n1", range="bytes=100000-110000")
+
+        site.origin.hold([ExistingObject(f"edge/{at}", site.rng.randbytes(OBJECT_BYTES), "a/b") for at in range(24)])
+        await attach(site, "shared", ttl_s=3600)
+        await site.cluster.kill("n2")
+        await asyncio.sleep(10)
+        await read_all()
+        await site.operator.launch("n2")
+        await asyncio.sleep(10)
+        site.origin.faults.outage = "refuses"
+        await read_all()
+
+    simulated(script, tmp_path, THREE, USUAL)

@@ -15,6 +15,7 @@ from impl.api.http import arguments
 from impl.api.http.exchange import Request
 from impl.base.errors import ChecksumMismatch, InvalidArgument, NeverWritten
 from impl.base.model import version_path
+from impl.base.requester import in_background
 from impl.base.units import duration
 from impl.node.versions.reading import versions_of
 from impl.origin.definition import ALL_BUCKETS, AccessKey, Detachment, Location, Origin, Pin, origin_of
@@ -314,7 +315,8 @@ class OriginsAdmin:
     async def flush(self, params: Flushing) -> Flushed:
         """Send the origin the next changes that it lacks. Repeat the call with `next_cursor` until that is null."""
         name, _ = await self._origin_of(params.bucket)
-        step = await self._transfers.transferrer.step(name, params.cursor, is_flush=True)
+        with in_background():
+            step = await self._transfers.transferrer.step(name, params.cursor, is_flush=True)
         return Flushed(step.objects, step.size_bytes, step.failed, step.next_after)
 
     @endpoint("GET", "/buckets/{bucket}/cache", "GetCacheStatus")

@@ -385,6 +385,10 @@ class Tiering(Job):
         shipped = await self.refusals.retry(path)
         return shipped.generation, tier.key_of(path)
 
+    async def await_other_node(self, path: str, head: Head) -> None:
+        """Wait while another node is about to ship a large head. Call this before shipping it on demand."""
+        await self._lanes.scheduler_of(path).await_other_node(path, head)
+
     async def is_held(self, path: str, head: Head) -> bool:
         """Return whether the origin now holds this head, judging by its object's metadata. Raises OriginError."""
         return bool(head.origin) and await self._shipper.is_held(path, head)

@@ -17,9 +17,10 @@ from typing import Final, NamedTuple
 import structlog
 
 from impl.base.errors import AmberioError, NoQuorum, OriginError, OriginThrottled, OriginUnavailable
-from impl.base.model import NOTHING_AFTER, Register, Unshipped
+from impl.base.model import NOTHING_AFTER, Head, Register, Unshipped
 from impl.node.context import NodeContext
 from impl.node.replica.records import OriginRecords
+from impl.origin.client.admission import SMALL_BYTES
 from impl.origin.exclusive.refusals import OriginQuarantine
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
@@ -34,6 +35,7 @@ LEFT_S: Final = 10.0
 """The time for which a replica waits after asking the responsible node, before it probes the origin itself."""
 UNCHOSEN_S: Final = 5.0
 """The time for which an accepted but unchosen head is left to its writer, which a full round would interrupt."""
+AWAIT_S: Final = 0.1
 CONCURRENCY_MIN: Final = 8
 PAUSE_FIRST_S: Final = 0.1
 PAUSE_MOST_S: Final = 5.0
@@ -142,7 +144,7 @@ class WriteBackScheduler:
                     await asyncio.wait(self._shipping.values(), return_when=asyncio.FIRST_COMPLETED)
                 if self._clock.monotonic_s() < self._paused_until_s:
                     return
-                self._begin(row.path, self._is_ours(row))
+                self._begin(row.path, self._is_ours(row.path))
             if len(page) < self._advanced.job_page_rows:
                 break
             after = page[-1].since_ms, page[-1].path
@@ -178,8 +180,8 @@ class WriteBackScheduler:
         limit = tier.monitor.link.uploads.limit if (tier := self._resolver.latest(path)) else 1
         return min(max(2 * limit, CONCURRENCY_MIN), self._settings.ship_concurrency)
 
-    def _is_ours(self, row: Unshipped) -> bool:
-        return self._liveness.first_live(self._locate(row.path)[1].nodes) == self._node_id
+    def _is_ours(self, path: str) -> bool:
+        return self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
 
     def _is_due(self, row: Unshipped) -> bool:
         """Return whether it is time to ship a queued path, or to check whether another node has shipped it."""
@@ -188,7 +190,7 @@ class WriteBackScheduler:
         now_s = self._clock.monotonic_s()
         if row.path in self._again and now_s < self._again[row.path].at_s:
             return False
-        if self._is_ours(row):
+        if self._is_ours(row.path):
             tier = self._resolver.latest(row.path)
             wait_s = THROUGH_S if tier and tier.mode_of(row.path) == "write_through" else 0.0
         else:
@@ -249,6 +251,16 @@ class WriteBackScheduler:
                 self._waits_since_s[path] = self._clock.monotonic_s()
             if shipped is None and len(self._left) < self._advanced.shipment_timers_max:
                 self._left.add(path)
+
+    async def await_other_node(self, path: str, head: Head) -> None:
+        """Wait while another node is about to ship a large head, because sending it from here too wastes the link."""
+        while head.stored_bytes > SMALL_BYTES:
+            register = await self._store.registers.read_or_bypass(path)
+            if not register.waits_for_origin or register.generation != head.generation:
+                return
+            if not await self._is_under_way(path, register, self._is_ours(path)):
+                return
+            await self._clock.sleep(AWAIT_S)
 
     async def _is_under_way(self, path: str, register: Register, is_ours: bool) -> bool:
         """Return whether to leave a path to another node: the one that is responsible, or that serves its client."""
@@ -368,8 +380,7 @@ class WriteBackScheduler:
 
     def _is_left_to_another(self, path: str, waited_s: float) -> bool:
         """Return whether to wait for the first live replica to finalize a path, because one probe is enough."""
-        is_first = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
-        return not is_first and waited_s < self._settings.request_lifetime_s + 3 * self.finalize_every_s
+        return not self._is_ours(path) and waited_s < self._settings.request_lifetime_s + 3 * self.finalize_every_s
 
     async def _finalize(self, path: str, archived: int, waited_s: float) -> None:
         if self._is_left_to_another(path, waited_s):

@@ -297,6 +297,7 @@ class Transferrer:
         If `checks_recent` is true, a shipment that is not finalized is probed again, because a late request may have
         undone it.
         """
+        await self._tiering.await_other_node(path, head)
         register = await self._context.store.registers.read_or_bypass(path)
         if head.origin and (register.archived < head.generation or (checks_recent and not register.is_finalized)):
             with suppress(NeverWritten):  # its tombstone was collected meanwhile
