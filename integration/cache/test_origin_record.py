@@ -111,7 +111,7 @@ def test_the_default_origin_is_listed_flushed_and_reported_like_any_other(moto: 
         moto.trouble = lambda _: "fail"
         client.put("cat", b"a cat")
         status = node.amberio("origin", "status", "*")
-        assert status.code == 1 and "up to 1 changes" in status.out
+        assert status.code == 1 and "up to 1 change " in status.out
         moto.reset()
         assert node.json("origin", "flush", "*", "--wait")["objects"] == 1 and origin.get("photos/cat") == b"a cat"
         assert "the section `archive`" in node.amberio("origin", "detach", "*").err

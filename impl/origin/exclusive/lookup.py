@@ -466,7 +466,7 @@ async def _ask(
     If `body_bytes` is 0, the request is a HEAD and the body is None. On a link that is known to be too slow for
     `body_bytes`, only the size of an inline body is requested.
     """
-    if tier.monitor.link.downloads.expected_s(body_bytes) > FIRST_BYTES_S:
+    if body_bytes and tier.monitor.link.downloads.expected_s(body_bytes) > FIRST_BYTES_S:
         body_bytes = INLINE_BODY_BYTES_MAX
     try:
         async with asyncio.timeout(timeout_s):
