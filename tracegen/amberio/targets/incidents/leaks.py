@@ -19,6 +19,7 @@ CACHES: Final = frozenset(
         "BlockChecksums._of_parts",
         "RegisterCache._entries",
         "Leases._leases",
+        "Ranges._sequences",
         "Sampler._samples",
         "Uses._recent",
         "Uses._replaced_at_s",
