@@ -8,24 +8,24 @@ import pytest
 from tracegen.backends.s3.proxy import Connection, Received, S3Proxy
 
 
-@pytest.mark.parametrize("turns", range(8))
-def test_a_request_is_handled_before_the_closing_or_never(turns: int) -> None:
-    async def handle(_: Received, connection: Connection) -> None:
-        handled.append(asyncio.current_task())
-        connection.reset()
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_connection_that_was_accepted_just_before_the_closing_is_not_served(is_closed: bool) -> None:
+    targets = list[str]()
 
-    async def close_after_turns() -> set[object]:
-        proxy = S3Proxy(handle)
-        await proxy.open()
-        with socket.create_connection(proxy.address) as client:
+    async def handle(request: Received, _: Connection) -> None:
+        targets.append(request.target)
+
+    async def accept() -> None:
+        proxy, (client, accepted) = S3Proxy(handle), socket.socketpair()
+        with client:
             client.sendall(b"GET /bucket/key HTTP/1.1\r\nHost: bucket\r\n\r\n")
-            for _ in range(turns):
-                await asyncio.sleep(0)
-            proxy.close()
-            known = {*proxy.handlers, *handled}
+            if is_closed:
+                proxy.close()
+            await asyncio.get_running_loop().connect_accepted_socket(lambda: Connection(proxy), accepted)
             for _ in range(20):
                 await asyncio.sleep(0)
-        return known
+            proxy.close()
+            await asyncio.sleep(0)
 
-    handled: list[object] = []
-    assert asyncio.run(close_after_turns()) >= set(handled)
+    asyncio.run(accept())
+    assert targets == ([] if is_closed else ["/bucket/key"])
