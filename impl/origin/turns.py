@@ -23,7 +23,7 @@ from impl.origin.pages.calls import AwaitTurn, NodeCalls
 REPEAT_S: Final = 1.0
 """The interval at which a node repeats its call."""
 KEPT_S: Final = 3 * REPEAT_S
-"""The time after a node's last call for which its place is kept."""
+"""The time after which a node that has stopped calling loses its place in the queue."""
 
 
 class _Queue:

@@ -89,7 +89,7 @@ _CONDITIONS: Final = {"IfMatch": "If-Match", "IfNoneMatch": "If-None-Match"}
 _WRITES: Final = ("PutObject", "DeleteObject", "CreateMultipartUpload", "CompleteMultipartUpload")
 _ABSENT: Final = OriginCondition(if_absent=True)
 CONDITIONS_MAX: Final = 3
-"""The maximum number of conditions that are tried in place of one unconditional write."""
+"""The maximum number of attempts to send a write with a true condition, if the bucket's policy requires one."""
 _ARCHIVE_FIELDS: Final = {"x-amz-restore": "Restore", "x-amz-archive-status": "ArchiveStatus"}
 _UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": "unreadable metadata"}
 

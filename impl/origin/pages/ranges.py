@@ -82,7 +82,7 @@ class Ranges:
         return len(span) * EXTRA_SHARE < 2 * self.whole.page_bytes
 
     def _is_cut_by_block(self, call: ReadPages) -> bool:
-        """Return whether a call may be the beginning or the end of a long read, which is best cached in one kind."""
+        """Return whether a call touches a boundary between blocks, and so may be part of a read of several blocks."""
         return any(0 < at < call.body.size_bytes and at % self._block_bytes == 0 for at in (call.start, call.stop))
 
     def _follow(self, call: ReadPages) -> int:

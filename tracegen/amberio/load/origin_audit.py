@@ -111,7 +111,7 @@ def remaining_link(cluster: Cluster) -> Iterator[SharedLink | None]:
 
 
 def needed_s(link: SharedLink, channel: Channel, size_bytes: int, requests: int) -> float:
-    """Return the time that a link needs for requests in a row whose bodies go through one of its channels."""
+    """Return the time that sequential requests need on a link, if their bodies all go through `channel`."""
     slower_rate = min(link.up.bytes_per_s, link.down.bytes_per_s)
     return size_bytes / channel.bytes_per_s + requests * (link.round_trip_s + REQUEST_BYTES / slower_rate)
 

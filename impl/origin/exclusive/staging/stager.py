@@ -305,7 +305,7 @@ def needs_staging(tier: OriginTier, head: Head) -> bool:
 
 
 def _ends_upload(error: BaseException) -> bool:
-    """Return whether an error shows that an upload cannot go on. A rejection of the cluster's key does not."""
+    """Return whether an error means that the upload must be aborted. An expired or rejected access key does not."""
     return isinstance(error, OriginRefused | NotAtOrigin) and not isinstance(error, OriginUnusable)
 
 
