@@ -9,7 +9,7 @@ inputs:
     description: Further Python packages, such as the driver that a plug-in imports, separated by spaces.
     default: ""
   install-tlc:
-    description: Whether to install a current TLC, or the one that tlc.lock pins. An outdated TLC gives no verdict on your spec.
+    description: Whether to install the TLC that tlc.lock names, or else upstream's latest.
     default: "true"
   reports:
     description: The directory for the JUnit file, the summary and the HTML report.
@@ -39,7 +39,7 @@ runs:
         "$PYTHON" -I -m venv --without-pip "$place/venv"
         "$place/uv/bin/uv" pip install --no-config --python "$place/venv" \
           --constraint "$GITHUB_ACTION_PATH/ci/requirements.lock" -- "$GITHUB_ACTION_PATH" "${packages[@]}"
-    - if: inputs.install-tlc != 'false'
+    - if: inputs.install-tlc != 'false' && hashFiles('tlc.lock') != ''
       uses: actions/cache@v4
       with:
         path: ${{ runner.temp }}/amberio/cache/tlc
@@ -49,7 +49,8 @@ runs:
       shell: bash
       env:
         # The token raises the rate limit. That of an Enterprise Server must not be sent to github.com.
-        GITHUB_TOKEN: ${{ github.server_url == 'https://github.com' && github.token || '' }}
+        # A locked jar comes from the repository and is run in this step, so it gets no token.
+        GITHUB_TOKEN: ${{ github.server_url == 'https://github.com' && hashFiles('tlc.lock') == '' && github.token || '' }}
       run: |
         AMBERIO_CACHE_DIR=$RUNNER_TEMP/amberio/cache "$RUNNER_TEMP/amberio/venv/bin/checker" tlc install
     - name: Check

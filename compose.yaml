@@ -1,8 +1,9 @@
 # Three nodes, an S3 behind them, Prometheus and Grafana, on one machine: to look at, not to keep data in.
 #
+#   . examples/deploy/compose/secrets.sh
 #   make image && docker compose up
-#   curl -X PUT --data-binary @README.md http://127.0.0.1:8081/_/api/v1/blobs/docs/readme
-#   curl http://127.0.0.1:8083/_/api/v1/blobs/docs/readme        # another node
+#   curl --oauth2-bearer "$AMBERIO_ROOT_TOKEN" -X PUT --data-binary @README.md http://127.0.0.1:8081/_/api/v1/blobs/docs/readme
+#   curl --oauth2-bearer "$AMBERIO_ROOT_TOKEN" http://127.0.0.1:8083/_/api/v1/blobs/docs/readme        # another node
 #   curl -s http://127.0.0.1:8082/_metrics | grep ^amberio_unshipped  # what waits for the origin
 #
 # Grafana is at http://127.0.0.1:3000, and Prometheus with its alerts at http://127.0.0.1:9090. The node's image is
@@ -11,10 +12,17 @@
 x-node: &node
   image: amberio
   environment:
-    AMBERIO_SECRET: ${AMBERIO_SECRET:-only-to-look-at-not-a-secret}
-    ARCHIVE_SECRET: only-to-look-at
+    AMBERIO_SECRET: ${AMBERIO_SECRET:?read examples/deploy/compose/secrets.sh}
+    KEYS: >-
+      keys: [{access_key_id: root, root: true,
+      secret: "${AMBERIO_ROOT_SECRET:?read examples/deploy/compose/secrets.sh}",
+      token: "${AMBERIO_ROOT_TOKEN:?read examples/deploy/compose/secrets.sh}"}]
+    ARCHIVE_SECRET: ${ARCHIVE_SECRET:?read examples/deploy/compose/secrets.sh}
   depends_on: {archive: {condition: service_completed_successfully}}
   restart: unless-stopped
+  # The keys file must be private to the node's user, so each container writes its own.
+  tmpfs: ["/etc/amberio:uid=10001,mode=700"]
+  entrypoint: [sh, -c, 'umask 077 && echo "$$KEYS" > /etc/amberio/keys.yaml && exec amberio "$$@"', sh]
   stop_grace_period: 20s  # limits.lame_duck_s and drain_s
   networks: [cluster]
 

@@ -20,5 +20,5 @@ initial_cluster:
 
 # Objects can be neither read nor written until there are access keys (docs/operate/access.md):
 # s3: {credentials_file: keys.yaml}
-# To try the native API with curl instead, open it to all who can reach the node:
+# To try the native API with curl instead, open it to all users of this machine:
 # native: {anonymous: true}

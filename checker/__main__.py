@@ -1,5 +1,18 @@
-"""The entry point for `python -m checker`."""
+"""The entry point of `checker` and `python -m checker`. checker/cli/main.py has the commands."""
 
-from checker.cli.main import main
+import sys
+import traceback
 
-main()
+
+def main() -> None:
+    """Run the command line. If the commands cannot be imported, exit with 2, because Python's 1 means "refused"."""
+    try:
+        from checker.cli.main import main as run
+    except (Exception, SystemExit):
+        traceback.print_exc()
+        sys.exit(2)
+    run()
+
+
+if __name__ == "__main__":
+    main()

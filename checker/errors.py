@@ -16,8 +16,10 @@ class Incompatible(CannotCheck):
 
 def unexpected(error: BaseException) -> str:
     """Return the message for an unexpected exception: its type, text and source line, and a request to report it."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
     frame = traceback.extract_tb(error.__traceback__)[-1]
     return (
         f"{type(error).__name__}: {error} ({frame.filename}:{frame.lineno})\n"
-        "Unless the input is damaged, this is a bug in the checker; please report it."
+        "Unless the input or a plug-in is at fault, this is a bug in Amberio; please report it."
     )

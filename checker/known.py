@@ -4,7 +4,6 @@ An anomaly that matches an entry is counted and shown, but does not refuse its r
 """
 
 import math
-import tomllib
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,6 +15,7 @@ from msgspec.structs import replace
 from checker.errors import CannotCheck
 from checker.identity import Identity
 from checker.operations import Fault
+from checker.text import read_toml
 from checker.verdict import TRACE, Anomaly, Check, KnownAnomalies, Verdict, run_check
 
 HIDES_OTHERS: Final = "a known anomaly may hide another bug with the same symptom, or a later anomaly of the same key"
@@ -81,8 +81,8 @@ def read_known(file: Path | None) -> tuple[KnownFinding, ...]:
     if file is None:
         return ()
     try:
-        return msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")), _File).finding
-    except (OSError, ValueError, msgspec.ValidationError) as error:
+        return msgspec.convert(read_toml(file), _File).finding
+    except msgspec.ValidationError as error:
         raise CannotCheck(f"{file}: {error}; docs/verify/search.md describes the file of known findings") from None
 
 

@@ -8,13 +8,15 @@ import json
 import math
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, pairwise
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.text import read_lines, require_shallow
 from checker.untrusted import is_truncated
 
 HISTORY_FILE: Final = "history.ndjson"
@@ -172,25 +174,37 @@ def read_history(run_or_file: Path, deadline_s: float = math.inf) -> History:
             than `deadline_s` seconds. The message names the offending line.
     """
     file = run_or_file / HISTORY_FILE if run_or_file.is_dir() else run_or_file
+    return parse_history(history_lines(file, deadline_s), file)
+
+
+def history_lines(file: Path, deadline_s: float) -> Iterator[str]:
+    """Yield the lines of a history in any format, as `read_lines` does. Raises CannotCheck after `deadline_s`."""
+    if not file.exists():
+        raise CannotCheck(f"{file}: No such file or directory; name a history file, or a run directory that has one")
+    end = time.monotonic() + deadline_s
+    for number, line in enumerate(read_lines(file), 1):
+        if time.monotonic() > end:
+            raise CannotCheck(f"the deadline passed at line {number:,} of {file}; use a longer --deadline")
+        yield line
+
+
+def parse_history(lines: Iterable[str], file: Path) -> History:
+    """Return the history in the `history_lines` of a file, as `read_history` describes it."""
     operations: dict[int | str, Operation] = {}
     faults = []
-    number, end = 0, time.monotonic() + deadline_s
-    try:
-        with file.open("rb") as lines:
-            for line in lines:
-                number += 1
-                if time.monotonic() > end:
-                    raise CannotCheck(f"the deadline passed at line {number:,} of {file}; use a longer --deadline")
-                record = _decode(line)
-                if isinstance(record, Fault):
-                    faults.append(record)
-                elif record is not None:
-                    earlier = operations.get(record.id)
-                    operations[record.id] = record if earlier is None else _completed(earlier, record)
-    except OSError as error:
-        raise CannotCheck(f"{file}: {error.strerror}; name a history file, or a run directory that has one") from None
-    except (msgspec.DecodeError, ValueError, RecursionError) as error:
-        raise CannotCheck(f"{file}:{number}: {error}; docs/verify/histories.md describes the format") from None
+    for number, (line, following) in enumerate(pairwise(chain(lines, [None])), 1):
+        if not line or line.isspace():
+            continue
+        require_shallow(line, file, number)
+        try:
+            record = _decode(line, is_last=following is None)
+            if isinstance(record, Fault):
+                faults.append(record)
+            elif record is not None:
+                earlier = operations.get(record.id)
+                operations[record.id] = record if earlier is None else _completed(earlier, record)
+        except (msgspec.DecodeError, ValueError) as error:
+            raise CannotCheck(f"{file}:{number}: {error}; docs/verify/histories.md describes the format") from None
     return History(list(operations.values()), faults)
 
 
@@ -201,7 +215,7 @@ class _Tag(msgspec.Struct):
 _OPERATION: Final = msgspec.json.Decoder(Operation)
 
 
-def _decode(line: bytes) -> Operation | Fault | None:
+def _decode(line: str, *, is_last: bool) -> Operation | Fault | None:
     try:
         try:
             return _OPERATION.decode(line)
@@ -210,8 +224,7 @@ def _decode(line: bytes) -> Operation | Fault | None:
                 raise
             return msgspec.json.decode(line, type=Fault)
     except msgspec.DecodeError as error:
-        is_cut_short = not line.endswith(b"\n") and is_truncated(line, error)
-        if is_cut_short or line.isspace():
+        if is_last and is_truncated(line.encode(), error):
             return None
         raise
 

@@ -2,7 +2,6 @@
 
 from functools import cache
 from importlib import metadata, resources
-from importlib.util import find_spec
 from pathlib import Path
 
 
@@ -34,10 +33,3 @@ def spec_file(name: str | Path) -> Path:
     Raises ValueError unless `name` begins with `spec/`.
     """
     return specs() / Path(name).relative_to("spec")
-
-
-def are_ours(*paths: Path) -> bool:
-    """Return whether all of these files and folders are among the specs and examples that come with Amberio."""
-    packages = filter(find_spec, ("amberio_spec", "amberio_examples"))  # The server's image has no examples.
-    folders = [package_directory(each) for each in packages]
-    return all(any(map(path.resolve().is_relative_to, folders)) for path in paths)

@@ -161,7 +161,7 @@ def recognised_manifest(run_dir: Path, more_dirs: Sequence[Path], installed: Pat
     try:
         paths = [file.path for file in files_in((run_dir, *more_dirs))]
     except CannotCheck:
-        if more_dirs:
+        if more_dirs and not run_dir.is_file():
             raise
         return None  # the run may consist of logs, which only its manifest can find
 

@@ -1,5 +1,6 @@
 """The scope of a verdict: which TLC gave it, what was checked, and what was not."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
@@ -7,8 +8,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 LISTED_MAX: Final = 20  # names in one line; the JSON has all
-NAMED_MAX: Final = 4  # actions in the summary
-PROVISIONAL: Final = "provisional: this TLC is known to give wrong results; run `checker tlc install`"
+NAMED_MAX: Final = 4  # actions or files in the summary
 
 
 class Detail(str):
@@ -30,7 +30,6 @@ class Defect(msgspec.Struct, frozen=True):
 
     issue: int
     effect: str
-    remedy: str
     neutralised_by: str = ""
 
 
@@ -41,14 +40,18 @@ class Release(msgspec.Struct, frozen=True):
     defects: tuple[Defect, ...] = ()
 
     @property
-    def is_outdated(self) -> bool:
-        """Whether the release has a known defect, even one with a workaround. Such a release probably has others."""
-        return bool(self.defects)
+    def open_defects(self) -> list[Defect]:
+        """The defects that are not neutralised. A release that has any gives no verdict."""
+        return [each for each in self.defects if not each.neutralised_by]
 
     def lines(self) -> Iterator[str]:
         """Yield a line for a report, with TLC's version and its known defects."""
-        issues = ", ".join(f"#{issue}" for issue in sorted(each.issue for each in self.defects))
-        yield f"TLC {self.version}" + (f" is outdated; its defects include {issues}" if self.is_outdated else "")
+        line = f"TLC {self.version}"
+        if count := len(self.defects) - len(self.open_defects):
+            line += f", with workarounds for {counted(count, 'known defect')}"
+        if issues := [str(each.issue) for each in self.open_defects]:
+            line += f"; there is no workaround for tlaplus issues {', '.join(issues)}"
+        yield line
 
 
 class Unconstrained(msgspec.Struct, frozen=True):
@@ -79,10 +82,11 @@ class SpecScope(msgspec.Struct, frozen=True):
         not_checked: The reason for each omission, by the name of what was omitted.
         covers_specification: Whether Init, Next and every other conjunct of the specification except fairness were
             checked.
-        is_ours: Whether the spec comes with Amberio (see `resources.are_ours`).
         assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.
         actions: Whether the run has taken each action of the spec, or None where that is not known. It is empty if the
             actions were not counted, as for a refused run.
+        invariants: The checked formulas that must hold in every state, or None if the verdict does not say.
+        properties: The checked temporal formulas.
     """
 
     name: str
@@ -92,9 +96,10 @@ class SpecScope(msgspec.Struct, frozen=True):
     unconstrained: Unconstrained = Unconstrained()
     details: tuple[str, ...] = ()
     """The keys of `not_checked` whose reason was given as a `Detail`."""
-    is_ours: bool = False
     assumptions: dict[str, str] = {}
     actions: dict[str, bool | None] = {}
+    invariants: tuple[str, ...] | None = None
+    properties: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         details = (name for name, reason in self.not_checked.items() if isinstance(reason, Detail))
@@ -110,64 +115,68 @@ class SpecScope(msgspec.Struct, frozen=True):
         taken = len(self.actions_that(True))
         text = f'the run took {taken} of the {counted(len(self.actions), "action")} of "{self.name}"'
         others = {"never taken": self.actions_that(False), "not known": self.actions_that(None)}
-        return "; ".join([text, *(f"{title}: {_listed(names, NAMED_MAX)}" for title, names in others.items() if names)])
+        return "; ".join([text, *(f"{title}: {listed(names, NAMED_MAX)}" for title, names in others.items() if names)])
 
     def limits(self) -> Iterator[str]:
         """Yield a sentence for each part of the spec that was not checked, except for the details."""
-        for name, reason in self.not_checked.items():
-            if name not in self.details:
-                yield f'in the spec "{self.name}", TLC did not check {name} ({reason})'
+        for reason, names in self._by_reason().items():
+            if shown := [name for name in names if name not in self.details]:
+                yield f'in the spec "{self.name}", TLC did not check {", ".join(shown)} ({reason})'
         if self.assumptions:
             yield f'the promises of "{self.name}" assume what no trace shows: {", ".join(self.assumptions)}'
 
     def lines(self) -> Iterator[str]:
         """Return lines for a report that list what was checked, not checked and unconstrained, omitting empty lists."""
-        by_reason: dict[str, list[str]] = {}
-        for name, reason in self.not_checked.items():
-            by_reason.setdefault(reason, []).append(name)
+        by_reason = self._by_reason()
         lists = {
-            "checked": _listed(self.checked),
+            "checked": listed(self.checked),
             "not checked": "; ".join(f"{', '.join(names)} ({reason})" for reason, names in by_reason.items()),
             "actions never taken": ", ".join(self.actions_that(False)),
             "actions not known to be taken": ", ".join(self.actions_that(None)),
-            "unconstrained fields, not read by the replay": _listed(self.unconstrained.unread_fields),
-            "unconstrained fields, accepted with other values": _listed(self.unconstrained.ineffective_fields),
-            "fields not tried with other values": _listed(self.unconstrained.untested_fields),
-            "variables not compared with any field": _listed(self.unconstrained.variables),
+            "unconstrained fields, not read by the replay": listed(self.unconstrained.unread_fields),
+            "unconstrained fields, accepted with other values": listed(self.unconstrained.ineffective_fields),
+            "fields not tried with other values": listed(self.unconstrained.untested_fields),
+            "variables not compared with any field": listed(self.unconstrained.variables),
             **{f"assumes {name}": sentence for name, sentence in self.assumptions.items()},
         }
         return (f"{self.name}: {title}: {text}" for title, text in lists.items() if text)
+
+    def _by_reason(self) -> dict[str, list[str]]:
+        by_reason: dict[str, list[str]] = {}
+        for name, reason in self.not_checked.items():
+            by_reason.setdefault(reason, []).append(name)
+        return by_reason
 
 
 class Scope(msgspec.Struct, frozen=True):
     """The limits of a verdict: the release of TLC that gave it, and what was and was not checked of each spec.
 
     `tlc` has several releases only if the workers of a Dask cluster have different ones.
-
-    The constructor computes `provisional`, and ignores a given value. It is a warning if an outdated TLC has checked a
-    spec that is not ours, and otherwise "". Our specs are exempt, because they were also checked with a current TLC.
     """
 
     tlc: list[Release] = []
     specs: list[SpecScope] = []
-    provisional: str = ""
-
-    def __post_init__(self) -> None:
-        is_provisional = any(each.is_outdated for each in self.tlc) and not all(each.is_ours for each in self.specs)
-        force_setattr(self, "provisional", PROVISIONAL if is_provisional else "")
-
-    def qualified(self, result: str) -> str:
-        """Return the line that states a result, followed by the warning if the result is provisional."""
-        return f"{result} ({self.provisional})" if self.provisional else result
-
-    def exit_code(self, usual: int, is_strict: bool) -> int:
-        """Return 2 for a provisional result if `is_strict` is true, and otherwise the result's usual exit code."""
-        return 2 if is_strict and self.provisional else usual
 
     def lines(self) -> list[str]:
         """Return lines for a report that name the release of TLC, and what was and was not checked of each spec."""
         parts: list[Release | SpecScope] = [*self.tlc, *self.specs]
         return [line for part in parts for line in part.lines()]
+
+    def formulas(self) -> dict[str, str]:
+        """Return the names of the checked "invariants" and "properties" as text, leaving out an empty list.
+
+        The invariants are "none" if it is known that no spec had any.
+        """
+
+        def joined(by_spec: dict[str, tuple[str, ...] | None]) -> str:
+            return "; ".join(", ".join(own) + f" ({spec})" * (len(by_spec) > 1) for spec, own in by_spec.items() if own)
+
+        has_none = bool(self.specs) and all(spec.invariants == () for spec in self.specs)
+        texts = {
+            "invariants": "none" if has_none else joined({spec.name: spec.invariants for spec in self.specs}),
+            "properties": joined({spec.name: spec.properties for spec in self.specs}),
+        }
+        return {title: text for title, text in texts.items() if text}
 
     def limits(self) -> Iterator[str]:
         """Yield a sentence for each gap in what TLC has checked. Only `lines` lists unconstrained fields."""
@@ -182,7 +191,7 @@ class Scope(msgspec.Struct, frozen=True):
             own = ((spec, name.removeprefix(f"{spec.name}.")) for spec in self.specs)
             found = [spec.actions[action] for spec, action in own if action in spec.actions]
             if not found:
-                known = _listed([action for spec in self.specs for action in spec.actions]) or "none were counted"
+                known = listed([action for spec in self.specs for action in spec.actions]) or "none were counted"
                 yield f"the required action {name} is not among the actions of the replayed specs ({known})"
             elif False in found:
                 yield f"the run never took the required action {name}; make the test cause it, and log its event"
@@ -196,10 +205,35 @@ class Scope(msgspec.Struct, frozen=True):
         return f"each event is allowed by its action in {specs}"
 
 
+class Inputs(msgspec.Struct, frozen=True):
+    """The traces or logs that were read for a verdict.
+
+    Attributes:
+        files: The path of each file, relative to the run if it is inside.
+        nodes: The nodes that have a line in these files.
+        ignored: The number of lines that no spec has replayed, by their name or by a label in parentheses.
+    """
+
+    files: tuple[str, ...] = ()
+    nodes: tuple[str, ...] = ()
+    ignored: dict[str, int] = {}
+
+    def lines(self) -> Iterator[str]:
+        """Yield a line each for the files, the nodes and the ignored lines, as far as there are any."""
+        if self.files:
+            yield f"{counted(len(self.files), 'file')}: {listed(self.files, NAMED_MAX)}"
+        if self.nodes:
+            yield f"{counted(len(self.nodes), 'node')}: {listed(self.nodes)}"
+        if self.ignored:
+            kinds = [f"{count:,} {name}" for name, count in Counter(self.ignored).most_common()]
+            yield f"{counted(sum(self.ignored.values()), 'ignored line')}: {listed(kinds)}"
+
+
 def counted(count: int, noun: str, plural: str = "") -> str:
     """Return a number with its noun, such as "1 trace" or "1,200 traces"."""
     return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
 
 
-def _listed(names: Sequence[str], most: int = LISTED_MAX) -> str:
+def listed(names: Sequence[str], most: int = LISTED_MAX) -> str:
+    """Return the first few names, and the number of the others."""
     return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")

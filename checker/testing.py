@@ -11,6 +11,7 @@ The assertions raise AssertionError with the explanation that the commands print
 anomaly and if it cannot be completed. docs/verify/pytest.md describes this module and its pytest fixtures.
 """
 
+import asyncio
 import dataclasses
 import itertools
 import json
@@ -18,17 +19,17 @@ import threading
 import time
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from checker.behaviours import Behaviours, DriveReport, drive
 from checker.history import Fault, History, Model, Operation, Outcome, check_history, find_model
+from checker.history.model import REASONS_MAX
 from checker.report import as_text
-from checker.scope import PROVISIONAL
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 
@@ -36,15 +37,12 @@ __all__ = [
     "Call",
     "CoverageWarning",
     "HistoryRecorder",
-    "ProvisionalWarning",
     "assert_follows",
     "assert_history",
     "assert_trace",
 ]
 
-
-class ProvisionalWarning(UserWarning):
-    """The warning that a run was accepted by an outdated TLC. Make it an error to get the effect of `--strict`."""
+_THREAD_RUNNERS: Final = ("threading", "concurrent.futures.thread", "multiprocessing.pool")
 
 
 class CoverageWarning(UserWarning):
@@ -80,6 +78,32 @@ class Call:
         self.outcome, self.error = "failed", error
 
 
+class _Escape(NamedTuple):
+    """An unexpected exception that left an operation's block, and the asyncio task that ran the block, if any."""
+
+    operation: Operation
+    error: Exception
+    task: "asyncio.Task[Any] | None"
+
+    def has_ended_client(self) -> bool:
+        """Return whether the exception has ended a thread or a task, and no code of the test has caught it since.
+
+        A traceback begins at the last frame that the exception has reached.
+        """
+        if self.error.__traceback__ is None:
+            return False
+        frame = self.error.__traceback__.tb_frame
+        if self.task and self.task.done() and not self.task.cancelled() and self.task.exception() is self.error:
+            return frame.f_code is getattr(self.task.get_coro(), "cr_code", None)
+        return frame.f_globals.get("__name__") in _THREAD_RUNNERS
+
+
+class _Interrupted(History, frozen=True):
+    """A history that lacks operations, because exceptions have ended some of its clients."""
+
+    reasons: tuple[str, ...] = ()
+
+
 class HistoryRecorder:
     """A recorder of the operations of clients in this process, for checking against a consistency model.
 
@@ -89,6 +113,7 @@ class HistoryRecorder:
     Args:
         unknown: The exception types that are expected, such as `(TimeoutError,)`. Any exception in an operation leaves
             its outcome unknown. An exception of one of these types is then suppressed, and any other is raised again.
+            If one of those ends a thread or a task without being caught, `assert_history` fails.
     """
 
     def __init__(self, unknown: tuple[type[Exception], ...] = ()) -> None:
@@ -99,6 +124,7 @@ class HistoryRecorder:
         self._lock = threading.Lock()
         self._operations: dict[int, Operation] = {}
         self._faults: list[Fault] = []
+        self._escapes: list[_Escape] = []
 
     @property
     def history(self) -> History:
@@ -107,7 +133,14 @@ class HistoryRecorder:
         An operation in progress has the outcome "unknown". A fault appears only once it has ended.
         """
         with self._lock:
-            return History(list(self._operations.values()), list(self._faults))
+            operations, faults = list(self._operations.values()), list(self._faults)
+            reasons = tuple(
+                f"{each.error!r} in #{each.operation.id} ended the client {each.operation.client}, "
+                "and nothing caught it; record a result, catch the exception, or list its type in `unknown`"
+                for each in self._escapes
+                if each.has_ended_client()
+            )
+        return _Interrupted(operations, faults, reasons) if reasons else History(operations, faults)
 
     @contextmanager
     def call(self, function: str, argument: object = None, *, key: str = "", client: str = "") -> Iterator[Call]:
@@ -149,6 +182,8 @@ class HistoryRecorder:
             if call.outcome == "ok":
                 call.outcome, call.error = "unknown", f"{type(error).__name__}: {error}"
             if not isinstance(error, self._unknown):
+                if isinstance(error, Exception):
+                    self._escapes.append(_Escape(begun, error, _current_task()))
                 raise
         finally:
             result = _copied(call.result) if call.outcome == "ok" else None
@@ -198,14 +233,15 @@ def assert_history(history: History, model: Model | str, deadline_s: float = 60.
     """
     __tracebackhide__ = True
     check = check_history(find_model(model) if isinstance(model, str) else model, history, deadline_s)
+    if isinstance(history, _Interrupted):
+        check = replace(check, reasons=[*history.reasons[:REASONS_MAX], *check.reasons])
     return _accepted(Verdict(checks=[check]), history)
 
 
 def assert_trace(run: Path, manifest: Path | None = None, options: Options | None = None) -> Verdict:
     """Assert that the events of a run conform to a TLA+ spec, and return the accepting verdict.
 
-    The function makes the same checks as `checker verify`, and waits until TLC has finished. It issues a
-    ProvisionalWarning if the accepting verdict is provisional.
+    The function makes the same checks as `checker verify`, and waits until TLC has finished.
 
     Args:
         run: A directory that has the nodes' trace files in `traces/`, or a log that the manifest describes.
@@ -225,7 +261,7 @@ def assert_trace(run: Path, manifest: Path | None = None, options: Options | Non
 def assert_follows(behaviours: Behaviours, driver: Callable[..., object]) -> DriveReport:
     """Assert that code follows the behaviours of a spec, and return a report of what was tested.
 
-    The function issues a CoverageWarning if the report has gaps, and a ProvisionalWarning if TLC is outdated.
+    The function issues a CoverageWarning if the report has gaps.
 
     Args:
         behaviours: The result of `checker.behaviours.simulate`.
@@ -242,23 +278,20 @@ def assert_follows(behaviours: Behaviours, driver: Callable[..., object]) -> Dri
         raise AssertionError(str(report)) from report.difference.error
     if any(report.gaps()):
         warnings.warn(str(report), CoverageWarning, stacklevel=2)
-    if behaviours.is_provisional:
-        warnings.warn(f"the result for {behaviours.spec} is {PROVISIONAL}", ProvisionalWarning, stacklevel=2)
     return report
-
-
-def warn_if_provisional(verdict: Verdict) -> None:
-    """Issue a ProvisionalWarning if the verdict is provisional, because a test that passes prints no verdict."""
-    if verdict.scope.provisional:
-        warnings.warn(f"the verdict on {verdict.run} is {verdict.scope.provisional}", ProvisionalWarning, stacklevel=2)
 
 
 def _accepted(verdict: Verdict, history: History | None) -> Verdict:
     __tracebackhide__ = True
     if verdict.status != "accepted":
         raise AssertionError(f"\n{as_text(verdict, history)}")
-    warn_if_provisional(verdict)
     return verdict
+
+
+def _current_task() -> "asyncio.Task[Any] | None":
+    with suppress(RuntimeError):  # this thread has no event loop
+        return asyncio.current_task()
+    return None
 
 
 def _copied(value: object) -> Any:

@@ -17,10 +17,10 @@ from checker.errors import CannotCheck
 from checker.identity import NOT_RECOVERED, PROBLEM, Identity, gist
 from checker.operations import Operation
 from checker.schedule_coverage import ScheduleCoverage
-from checker.scope import Detail, Scope
+from checker.scope import Detail, Inputs, Scope
 from checker.untrusted import read_json, require_format
 
-SCHEMA: Final = 1
+SCHEMA: Final = 2
 """The format number of verdict.json, which `Verdict` defines."""
 VERDICT_FILE: Final = "verdict.json"
 Status = Literal["accepted", "refused", "unchecked"]
@@ -319,6 +319,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         run: The run's name.
         about: Facts about the run for reports, by label.
+        inputs: The files, the nodes and the ignored lines of the traces or logs.
         scope: The release of TLC, and the parts of each spec that were and were not checked.
         coverage: How far the search of `tracegen app` got. It is None for any other run.
         stages: The duration of each stage of the verification in seconds, by the stage's name.
@@ -334,6 +335,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     setup: Setup | None = None
     notes: list[str] = []
     replay: ReplayDetails = msgspec.field(default_factory=ReplayDetails)
+    inputs: Inputs = msgspec.field(default_factory=Inputs)
     scope: Scope = msgspec.field(default_factory=Scope)
     coverage: ScheduleCoverage | None = None
     stages: dict[str, float] = {}

@@ -7,6 +7,7 @@ proves nothing.
 import os
 import time
 from array import array
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -20,13 +21,13 @@ from checker.history import HISTORY_FILE, TracedRun, find_model
 from checker.history.catalog import OF_AMBERIO
 from checker.provenance.choice import ChosenSpecs, WhichSpecs, chosen_specs
 from checker.provenance.releases import other_release
-from checker.replay import unconstrained
+from checker.replay import mapping_gaps, unconstrained
 from checker.replay.actions_taken import actions_taken
 from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, earlier_parts, recognised_manifest, unstopped
-from checker.scope import Detail, Scope, Unconstrained
+from checker.scope import Detail, Inputs, Scope, Unconstrained, listed
 from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
@@ -34,11 +35,13 @@ from checker.trace.behaviours import behaviours_of, only_since, read_traces
 from checker.trace.checkpoint import ReplayCheckpoint
 from checker.trace.load import Traces, is_trace_folder
 from checker.trace.manifest import Manifest
+from checker.trace.omissions import require_every_node, unheard_nodes
 from checker.trace.piece import Piece
 from checker.untrusted import require_regular_files
 from checker.verdict import COMPATIBILITY, HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict, run_check
 
 NOTHING_TO_CHECK: Final = "so there is nothing to check"
+UNCHECKED_FIELDS: Final = "nothing checks these logged fields"
 REAL_TIME: Final = Detail(
     "the order of events is causal, from the traces; real time between clients is checked on their histories alone"
 )
@@ -63,7 +66,7 @@ class Options:
         since_ms: A time in milliseconds since 1970. Only keys with an event from then on are replayed.
         resume: The checkpoint file from which to continue.
         checkpoint: The file to which the new checkpoint is written, unless the piece could not be checked.
-        more_dirs: The trace folders of further nodes.
+        more_dirs: The trace folders or logs of further nodes.
         is_brief: Whether a refusal names only its first false condition, and the verdict lists neither
             unconstrained fields nor actions.
         session: A cache that supplies TLC and the manifests, in place of `tlc_jar`, `cluster` and `libraries`.
@@ -158,6 +161,7 @@ class _Verification:
         self._notes: list[str] = []
         self._details = ReplayDetails()
         self._scope = Scope()
+        self._inputs = _InputsRead(run_dir)
         self._required: list[str] = []
         self._stages: dict[str, float] = {}
 
@@ -169,8 +173,8 @@ class _Verification:
         self._installed = specs.installed
         self._notes += specs.notes
         manifest = self._manifest(specs.manifest)
-        if options.more_dirs and (manifest.log or options.resume or options.checkpoint):
-            raise CannotCheck("logs, and the pieces of a run, must be in one directory; give only that")
+        if options.more_dirs and (options.resume or options.checkpoint):
+            raise CannotCheck("a piece of a run must be in one directory; give only that")
         self._details.spec = manifest.name
         self._required = list(_required_actions(manifest))
         self._read_run_file(manifest)
@@ -180,16 +184,22 @@ class _Verification:
         with self._stage("load"):
             traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
             self._notes += traces.notes
+            self._inputs.add(manifest, traces)
         with self._stage("order"):
             behaviours = self._behaviours(traces, manifest)
+        if not self._is_from_harness:
+            require_every_node(traces, manifest, self._run_file.nodes)
+            self.checks.append(Check(TRACE, reasons=list(unheard_nodes(traces, manifest))))
         with self._replay(manifest, traces, tool, jvms) as replay:
             self._start(replay, behaviours)
             with self._stage("history"):
                 self._check_history(manifest, traces)
-            self._finish(replay)
-        if manifest.spec is not None and not _has_step(manifest, traces):
-            reason = f"no event is a step of {manifest.name}: none has an `action` or `steps` in the manifest"
-            self.checks.append(Check(TRACE, reasons=[reason]))
+            replayed = self._finish(replay)
+            if not (replayed.refused or replayed.reasons or replay.broken_rules):
+                with self._stage("scope"):
+                    reasons = mapping_gaps.without_progress(replay, self._scope.specs[-1].actions)
+                    self.checks.append(Check(TRACE, reasons=list(reasons)))
+                self._notes += _notes_on_mapping(manifest, self._scope.specs[-1].unconstrained)
         self._replay_others(manifest, traces, tool, jvms)
 
     def verdict(self) -> Verdict:
@@ -197,9 +207,20 @@ class _Verification:
         stages = {**self._stages, "total": round(time.monotonic() - self._began_s, 3)}
         name = self._run_file.id or self._run_dir.resolve().name
         verdict = Verdict(
-            run=name, checks=[], notes=self._notes, replay=self._details, scope=self._scope, stages=stages
+            run=name,
+            checks=[],
+            notes=self._notes,
+            inputs=self._inputs.summary(),
+            replay=self._details,
+            scope=self._scope,
+            stages=stages,
         )
         return verdict.extended(*sorted(self.checks, key=lambda check: check.name == RUN)).requiring(self._required)
+
+    @property
+    def _is_from_harness(self) -> bool:
+        """Whether a harness has gathered the run's files, and has chosen what checks them."""
+        return bool(self._run_file.release or self._run_file.history_checked_by)
 
     @contextmanager
     def _stage(self, name: str) -> Iterator[None]:
@@ -256,7 +277,12 @@ class _Verification:
         return behaviours
 
     def _check_history(self, manifest: Manifest, traces: Traces) -> None:
-        if manifest.history is None:
+        if not manifest.history:
+            file = self._run_dir / HISTORY_FILE
+            is_intended = manifest.history == "" or self._is_from_harness or self._run_file.traces_only
+            if not is_intended and file.is_file() and file.stat().st_size and file not in traces.writers:
+                advice = f'set `history` in {manifest.path} to a consistency model, or to "" to check only the traces'
+                self.checks.append(Check(HISTORY, reasons=[f"nothing checks {file}; {advice}"]))
             note = "the manifest names no check of clients' histories, so none was made"
             self._notes.append(Detail(note) if self._run_file.history_checked_by else note)
             return
@@ -301,6 +327,12 @@ class _Verification:
                 self._replay_also(other, tool, jvms)
             elif own.of_kinds(other.kinds.keys() - manifest.kinds.keys() - {manifest.start and manifest.start.event}):
                 self._replay_also(replace(other, canaries=()), tool, jvms)
+            elif other.log and not (other.silent_nodes or self._is_from_harness):
+                reason = (
+                    f"{other.path} is in `also`, but would replay nothing; correct its [log], events or canaries, "
+                    "or set silent_nodes = true there if a run may have none"
+                )
+                self.checks.append(Check(TRACE, reasons=[reason]))
 
     def _for_node_traces(self, named: Manifest) -> Manifest:
         """Return `named`, or the manifest that extends it if the traces need that, as after a change of members."""
@@ -312,6 +344,7 @@ class _Verification:
         self._details.spec += f" and {manifest.name}"
         with self._stage("load"):
             traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
+            self._inputs.add(manifest, traces)
         with self._replay(manifest, traces, tool, jvms) as replay:
             self._start(replay, behaviours_of(traces, manifest, self._options.order_seed))
             self._finish(replay)
@@ -324,7 +357,10 @@ class _Verification:
         return Replay(manifest, traces, tool, jvms=jvms, timeout_s=self._options.timeout_s, driver=driver)
 
     def _start(self, replay: Replay, behaviours: list["array[int]"]) -> None:
-        self.checks.append(Check(TRACE, observations=sum(map(len, behaviours))))
+        mapping_gaps.require_nodes(replay)
+        self.checks.append(
+            Check(TRACE, reasons=list(mapping_gaps.unchecked(replay)), observations=sum(map(len, behaviours)))
+        )
         self._details.traces += sum(map(bool, behaviours))
         with self._stage("pack"):
             replay.start(behaviours)
@@ -341,6 +377,27 @@ class _Verification:
             in_full = 0 if self._options.is_brief else EXPLAINED_MAX
             self.checks.append(Check(TRACE, _refusals(replay, replayed, in_full, self._notes)))
         return replayed
+
+
+class _InputsRead:
+    """The files, nodes and ignored lines of a run, collected from each manifest that is replayed."""
+
+    def __init__(self, run_dir: Path) -> None:
+        self._folder = run_dir.parent if run_dir.is_file() else run_dir
+        self._nodes: set[str] = set()
+        self._ignored: dict[tuple[Path, ...], Counter[str]] = {}
+
+    def add(self, manifest: Manifest, traces: Traces) -> None:
+        if manifest.log is None or manifest.log.node:
+            self._nodes.update(*traces.writers.values())
+        files, ignored = tuple(traces.writers), Counter(traces.ignored)
+        self._ignored[files] = self._ignored.get(files, ignored) & ignored  # unless one of the specs has replayed it
+
+    def summary(self) -> Inputs:
+        paths = dict.fromkeys(path for files in self._ignored for path in files)
+        names = (path.relative_to(self._folder) if path.is_relative_to(self._folder) else path for path in paths)
+        ignored = sum(self._ignored.values(), Counter[str]())
+        return Inputs(tuple(map(str, names)), tuple(sorted(self._nodes)), dict(sorted(ignored.items())))
 
 
 @contextmanager
@@ -375,13 +432,12 @@ def _has_only_traces(directory: Path) -> bool:
     return not any((directory / name).exists() for name in ("run.json", HISTORY_FILE))
 
 
-def _has_step(manifest: Manifest, traces: Traces) -> bool:
-    """Return whether any event of the run is mapped to a step of the spec.
-
-    A run without a step proves nothing, because staying in the initial state is a behaviour of every spec.
-    """
-    steps = {name for name, kind in manifest.kinds.items() if kind.transition.steps}
-    return any(traces.kind_of(index) in steps for index in range(len(traces)))
+def _notes_on_mapping(manifest: Manifest, found: Unconstrained) -> Iterator[str]:
+    """Yield notes on the logged fields that nothing has checked, and on the file of a spec that may be in a library."""
+    if (manifest.spec or manifest.log) and (fields := sorted((*found.unread_fields, *found.ineffective_fields))):
+        yield f"{UNCHECKED_FIELDS}: {listed(fields)}"
+    if manifest.spec and manifest.libraries and (file := manifest.file(f"{manifest.spec.module}.tla")).is_file():
+        yield Detail(f'the spec "{manifest.name}" is {file}')
 
 
 def _add_details(details: ReplayDetails, replay: Replay, replayed: Replayed) -> None:

@@ -3,7 +3,7 @@
 #   AMBERIO_SOURCE       where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
 #   AMBERIO_COMMAND      `checker verify ...`, `tracegen run --system ...` or `tracegen app ...`
 #   AMBERIO_PACKAGES     optional: further Python packages, separated by spaces
-#   AMBERIO_INSTALL_TLC  optional: "false" if the job is not to install a current TLC
+#   AMBERIO_INSTALL_TLC  optional: "false" if the job is not to install the TLC of tlc.lock, or else upstream's latest
 .amberio:
   image: python:3.11
   variables:
@@ -20,7 +20,11 @@
       python3 -I -m pip install --quiet --target "$place/uv" uv
       python3 -I -m venv --without-pip "$place/venv"
       "$place/uv/bin/uv" pip install --python "$place/venv" -- "${AMBERIO_SOURCE:?is not set}" "${packages[@]}"
-      if [ "${AMBERIO_INSTALL_TLC-}" != false ]; then "$place/venv/bin/checker" tlc install; fi
+      if [ "${AMBERIO_INSTALL_TLC-}" != false ]; then
+        # Without a lock file, the cache would collect every jar that upstream has ever had.
+        if [ ! -e tlc.lock ]; then rm -rf -- "${AMBERIO_CACHE_DIR:?}/tlc"; fi
+        "$place/venv/bin/checker" tlc install
+      fi
     - |
       "${TMPDIR:-/tmp}/amberio-$CI_JOB_ID/venv/bin/python" -P -m tracegen.cli.ci_job "$AMBERIO_COMMAND" amberio-reports
   artifacts:

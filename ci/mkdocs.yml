@@ -102,6 +102,7 @@ nav:
           - Glossary: reference/glossary.md
           - Commands: reference/commands.md
           - Errors and exit codes: reference/errors.md
+          - Text files: reference/text-files.md
           - Status of each feature: status.md
           - Known issues: known-issues.md
           - What stays stable: reference/stability.md

@@ -56,6 +56,8 @@ def pytest_configure(config: pytest.Config) -> None:
     for mark, meaning in MARKS.items():
         config.addinivalue_line("markers", f"{mark}: {meaning}")
     option = config.option
+    if option.help:  # The other options may not have been parsed.
+        return
     if not (option.suite or option.markexpr or option.file_or_dir):
         option.suite = "test"
     if option.suite == "test":

@@ -1,11 +1,17 @@
 """The entry point of `tracegen` and `python -m tracegen`. tracegen/cli/main.py has the commands."""
 
-from tracegen.cli.main import app
+import sys
+import traceback
 
 
 def main() -> None:
-    """Run the command line."""
-    app(prog_name="tracegen")
+    """Run the command line. If the commands cannot be imported, exit with 2, because Python's 1 means "refused"."""
+    try:
+        from tracegen.cli.main import main as run
+    except (Exception, SystemExit):
+        traceback.print_exc()
+        sys.exit(2)
+    run()
 
 
 if __name__ == "__main__":

@@ -51,7 +51,6 @@ class Behaviours:
         spec: The name of the TLA+ module.
         actions: The names of each action's parameters, by the action's name, whether or not a behaviour takes it.
         steps_max: The number of steps after "Init" in a behaviour that does not end early.
-        is_provisional: Whether an outdated TLC has generated the behaviours from a user's spec.
     """
 
     spec: str
@@ -59,7 +58,6 @@ class Behaviours:
     actions: Mapping[str, Sequence[str]]
     all: Sequence[Behaviour]
     steps_max: int
-    is_provisional: bool
 
     @property
     def never_taken(self) -> list[str]:

@@ -12,7 +12,7 @@ from checker.behaviours.behaviour import Behaviour, Behaviours, SpecStep, TlaSta
 from checker.behaviours.values import plain
 from checker.errors import CannotCheck
 from checker.new_spec import outline as outlines
-from checker.resources import are_ours
+from checker.text import read_text
 from checker.tla import tla_value, tlc
 from checker.tla.libraries import write_modules
 from checker.tla.tla_value import Function, Text, Value
@@ -74,13 +74,12 @@ def simulate(
         raise CannotCheck(
             f"{module}: no behaviour has a step; check Init, and the constants and constraints in {config}"
         )
-    is_provisional = tool.release.is_outdated and not are_ours(config, *folders)
-    return Behaviours(module.stem, seed, actions, found, steps, is_provisional)
+    return Behaviours(module.stem, seed, actions, found, steps)
 
 
 def _labelled(outline: outlines.Outline, config: Path, scratch: Path) -> tuple[tuple[Path, Path], dict[str, list[str]]]:
     """Write the labelling module and its configuration. Return their paths, and the parameters of each action."""
-    settings = config.read_text(encoding="utf-8", errors="replace")
+    settings = read_text(config)
     if not (calls := labelling.action_calls(outline, settings)):
         raise CannotCheck(f"{outline.module}: its next-state relation has no action; name another in {config}")
     write_modules({**outline.translations, labelling.MODULE: labelling.module_text(outline, settings, calls)}, scratch)

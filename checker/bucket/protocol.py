@@ -21,7 +21,7 @@ from checker.scope import Scope
 from checker.trace import manifest as manifests
 from checker.trace.logs import load_logs
 from checker.verdict import Check
-from checker.verify import Options, verify
+from checker.verify import UNCHECKED_FIELDS, Options, verify
 
 PROTOCOL: Final = "protocol"
 PROMISE: Final = "The application's requests follow its own specification."
@@ -77,8 +77,9 @@ def check_protocol(logs: Sequence[BucketLog], manifest: Path, directory: Path) -
     events = Counter(traces.record(index)["schedule"] for index in range(len(traces)))
     verdict = verify(file, Options(manifest=manifest, jvms=1, timeout_s=TLC_TIMEOUT_S))
     reasons = verdict.reasons or ([] if verdict.replay.canary else ["TLC stopped at a violation in another schedule"])
-    limits = [limit for limit in verdict.limits if limit not in traces.notes]  # those count one batch's records
-    if traces.notes:
+    # The notes that are left out are about one batch's records.
+    limits = [each for each in verdict.limits if each not in traces.notes and not each.startswith(UNCHECKED_FIELDS)]
+    if traces.ignored:
         limits.append(f"the requests that the manifest ignores were not checked against {mapping.name}")
     checks = [
         Check(

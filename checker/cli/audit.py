@@ -15,7 +15,6 @@ from checker.cli.options import (
     ModuleConfig,
     Position,
     SetAside,
-    Strict,
     Timeout,
     TlcJar,
     TraceModuleFile,
@@ -58,7 +57,6 @@ def audit_command(
     as_json: AsJson = False,
     is_verbose: Verbose = False,
     tlc_jar: TlcJar = None,
-    is_strict: Strict = False,
     libraries: Libraries = None,
     timeout_s: Timeout = 900.0,
 ) -> None:
@@ -97,4 +95,4 @@ def audit_command(
         echo_json(verdict)
     else:
         echo_verdict(verdict, is_verbose=is_verbose)
-    raise typer.Exit(verdict.scope.exit_code(verdict.exit_code, is_strict))
+    raise typer.Exit(verdict.exit_code)

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from checker.cli.options import AsJson, ManifestFile, Strict, Timeout, TlcJar, Workers
+from checker.cli.options import AsJson, ManifestFile, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.provenance.choice import current_manifest
@@ -32,7 +32,6 @@ def explore_command(
     timeout_s: Timeout = 900.0,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,
-    is_strict: Strict = False,
 ) -> None:
     """Search a spec onwards from where a run ended.
 
@@ -61,7 +60,7 @@ def explore_command(
         echo_json(explored)
     else:
         _summarize(console, found, chosen, explored)
-    raise typer.Exit(explored.scope.exit_code(0 if explored.violated is None else 1, is_strict))
+    raise typer.Exit(0 if explored.violated is None else 1)
 
 
 def _chosen(found: Ends, count: int, seed: int) -> list[End]:
@@ -81,5 +80,5 @@ def _summarize(console: Console, found: Ends, chosen: list[End], explored: Explo
     result = "nothing is violated" if explored.violated is None else f"{explored.violated} is violated"
     console.print(
         f"{explored.distinct:,} distinct states from {len(chosen)} of {len(found.ends)} end states in "
-        f"{explored.seconds:.1f} s: {explored.scope.qualified(result)}",
+        f"{explored.seconds:.1f} s: {result}",
     )

@@ -5,7 +5,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import repeat
+from itertools import pairwise, repeat
+from operator import attrgetter
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -18,12 +19,13 @@ from checker.history import Model, TracedRun, check_history
 from checker.history.catalog import BUILT_IN, find_model, model_names
 from checker.history.deadline import each_within, within
 from checker.history.formats import read_any
-from checker.operations import History
+from checker.operations import History, Operation, read_history
 from checker.progress import Progress
 from checker.provenance.choice import current_manifest
 from checker.report import REPORT_FILE, echo_verdict, folder_for, rechecked_folder, write_reports
 from checker.report.summary import result
 from checker.run_file import RunFile, require_known_formats
+from checker.scope import counted
 from checker.terminal import echo, echo_json
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import read_traces
@@ -89,7 +91,11 @@ def history_command(
              checker history store/*/history.edn --model append:snapshot-isolation
     """
     statuses, is_brief = Counter[Status](), len(runs) > 1 and not (as_json or out)
-    quick = _quick_verdicts(runs, model_name, QUICK_SHARE * deadline_s) if is_brief else repeat(None)
+    quick: Iterator[Verdict | None] = repeat(None)
+    if reason := _split_history(runs, deadline_s):
+        quick = repeat(Verdict(checks=[Check(HISTORY, reasons=[reason])]))
+    elif is_brief:
+        quick = _quick_verdicts(runs, model_name, QUICK_SHARE * deadline_s)
     for number, (run, known) in enumerate(zip(runs, quick, strict=False), 1):
         own_out = out / f"{number}-{run.resolve().name}" if out and runs[1:] else out
         verdict, history, folder = (
@@ -108,6 +114,35 @@ def history_command(
         hint = "; name one alone to see why" if statuses["refused"] and not out else ""
         echo(f"{len(runs):,} histories: {', '.join(f'{count:,} {name}' for name, count in statuses.items())}{hint}")
     raise typer.Exit(REFUSED if statuses["refused"] else UNCHECKED if statuses["unchecked"] else ACCEPTED)
+
+
+def _split_history(runs: Sequence[Path], deadline_s: float) -> str:
+    """Return a reason for not checking if two successive files seem to be parts of one history, and otherwise "".
+
+    Parts have a key in common. Either different clients wrote them at the same time, or their ids are one series.
+    """
+
+    def read(file: Path) -> Sequence[Operation]:
+        with suppress(CannotCheck):  # the file is Jepsen's, or its own check reports the error
+            return read_history(file, deadline_s).operations
+        return ()
+
+    def share(field: str, one: Sequence[Operation], other: Sequence[Operation]) -> bool:
+        return not set(map(attrgetter(field), one)).isdisjoint(map(attrgetter(field), other))
+
+    files = [run for run in runs if run.is_file()]
+    for (first, one), (second, other) in pairwise((file, read(file)) for file in files if files[1:]):
+        if not share("key", one, other):
+            continue
+        began_us = max(min(each.invoke_us for each in part) for part in (one, other))
+        overlap = all(any((each.return_us or each.invoke_us) >= began_us for each in part) for part in (one, other))
+        is_series = isinstance(one[0].id, int) and not share("id", one, other)
+        if is_series or (overlap and not share("client", one, other)):
+            return (
+                f"{first} and {second} seem to be parts of one history, whose anomalies would not show in each alone; "
+                "join the files, with unique ids, or check each with a command of its own if they are separate runs"
+            )
+    return ""
 
 
 def _quick_verdicts(runs: Sequence[Path], model_name: str | None, limit_s: float) -> Iterator[Verdict | None]:
@@ -146,7 +181,7 @@ def _checked(
         with Progress("history", f"reading {run}") as progress:
             history, notes = read_any(run, model, deadline_s)
             _require_whole(run, history)
-            progress.notify(f"checking {len(history.operations):,} operations, for {deadline_s:g} s at most")
+            progress.notify(f"checking {counted(len(history.operations), 'operation')}, for {deadline_s:g} s at most")
             left_s = began_s + deadline_s - time.monotonic()
             checks = _check_history(run, history, model, left_s, stops_at_anomaly=is_brief and not folder)
         verdict = Verdict(run=name, checks=checks, notes=notes, stages={"total": round(time.monotonic() - began_s, 3)})
@@ -162,7 +197,7 @@ def _check_history(
     run: Path, history: History, model: Model, deadline_s: float, *, stops_at_anomaly: bool
 ) -> list[Check]:
     if not (model.uses_traces and (run / "traces").is_dir()):
-        return [check_history(model, history, deadline_s, stops_at_anomaly=stops_at_anomaly)]
+        return [check_history(model, history, deadline_s, stops_at_anomaly=stops_at_anomaly, trusts_copy=True)]
     from checker.verify import check_traced_history  # lazy import: it brings all of the replay
 
     manifest = manifests.read(current_manifest(run))
@@ -172,11 +207,11 @@ def _check_history(
 
 def _require_whole(run: Path, history: History) -> None:
     """Raise CannotCheck if the history has fewer operations than the run's last verdict counted."""
-    counted = sum(recorded_verdict(run).check(HISTORY).outcomes.values())
-    if counted > len(history.operations):
+    recorded = sum(recorded_verdict(run).check(HISTORY).outcomes.values())
+    if recorded > len(history.operations):
         raise CannotCheck(
-            f"{run / VERDICT_FILE} counts {counted:,} operations, but the history has {len(history.operations):,}; "
-            "to check what is left, name the history's file"
+            f"{run / VERDICT_FILE} counts {counted(recorded, 'operation')}, "
+            f"but the history has {len(history.operations):,}; to check what is left, name the history's file"
         )
 
 

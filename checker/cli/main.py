@@ -2,11 +2,10 @@
 
 import gc
 import signal
-import sys
 from typing import Final
 
-from checker.cli.program import ExitCodes, Groups, program
-from checker.errors import CannotCheck, unexpected
+from checker.cli.program import ExitCodes, Groups, program, run_program
+from checker.errors import CannotCheck
 from checker.signals import stop_signals
 
 EXIT_CODES: Final = {
@@ -72,10 +71,4 @@ def main() -> None:
     for number in stop_signals():
         signal.signal(number, signal.default_int_handler)  # unwind as after Ctrl-C, which stops the JVMs
     gc.set_threshold(YOUNG_OBJECTS_MAX)
-    try:
-        app()
-    except Exception as error:  # Python's own exit code, 1, would mean "refused"
-        from checker.terminal import echo  # lazy import: see program.py
-
-        echo(f"could not check: {unexpected(error)}", err=True)
-        sys.exit(2)
+    run_program(app, "checker", "could not check: {}".format)

@@ -14,7 +14,7 @@ from rich.console import Console
 from checker import resources
 from checker.behaviours import Behaviours, simulation
 from checker.behaviours.itf import write_itf
-from checker.cli.options import AsJson, Libraries, Strict, Timeout, TlcJar, Workers
+from checker.cli.options import AsJson, Libraries, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
 from checker.modelcheck import standalone
 from checker.modelcheck.model import (
@@ -30,7 +30,7 @@ from checker.modelcheck.model import (
 from checker.modelcheck.results import LongRunRecorder
 from checker.progress import Progress
 from checker.report.counterexample import as_html
-from checker.scope import PROVISIONAL, Scope
+from checker.scope import Scope
 from checker.terminal import Terminal, echo_json
 from checker.tla import counterexample, tlc
 from checker.untrusted import replace_file
@@ -87,7 +87,6 @@ def model_command(
     ] = False,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,
-    is_strict: Strict = False,
 ) -> None:
     """Model-check a module, or a spec and its mutants.
 
@@ -115,7 +114,7 @@ def model_command(
                 tlc_jar=tlc_jar,
             )
         _show_export(console, behaviours, write_itf(behaviours, itf, has_plain_picks=has_plain_picks), as_json)
-        raise typer.Exit(2 if is_strict and behaviours.is_provisional else 0)
+        raise typer.Exit
     if has_plain_picks or (count, steps, seed) != (simulation.COUNT, simulation.STEPS, simulation.SEED):
         raise CannotCheck(
             "--behaviours, --steps, --seed and --plain-picks need --itf: checker model Lock.tla --itf DIR"
@@ -137,27 +136,20 @@ def model_command(
         echo_json(report)
     else:
         _summarize(console, report, is_standalone=module is not None)
-    raise typer.Exit(report.scope.exit_code(report.exit_code, is_strict))
+    raise typer.Exit(report.exit_code)
 
 
 def _show_export(console: Console, behaviours: Behaviours, files: Sequence[Path], as_json: bool) -> None:
     console.print(f"wrote {behaviours} to {files[0].parent}")
     if behaviours.never_taken:
         console.print(f"actions that were never taken: {', '.join(behaviours.never_taken)}")
-    if behaviours.is_provisional:
-        console.print(PROVISIONAL)
     if as_json:
-        echo_json(
-            {
-                "files": list(map(str, files)),
-                "never_taken": behaviours.never_taken,
-                "is_provisional": behaviours.is_provisional,
-            }
-        )
+        echo_json({"files": list(map(str, files)), "never_taken": behaviours.never_taken})
 
 
 def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[BoundedModel], list[SpecMutant]]:
-    models = [model for model in suite.models if (model.name in only if only else deep or not model.is_deep)]
+    named = [*(only or ()), *(name + standalone.RETRANSLATED for name in only or ())]
+    models = [model for model in suite.models if (model.name in named if only else deep or not model.is_deep)]
     mutants = [mutant for mutant in suite.mutants if not only or mutant.name in only]
     if not models and not mutants:
         names = ", ".join([*(model.name for model in suite.models), *(mutant.name for mutant in suite.mutants)])
@@ -199,7 +191,7 @@ def _reported(result: ModelResult, scope: Scope, folder: Path) -> ModelResult:
         *result.notes,
     ]
     behaviour = counterexample.parse(result.behaviour)
-    problem = scope.qualified(result.problem or result.error or "")
+    problem = result.problem or result.error or ""
     page = as_html(result.model, problem, behaviour, about, is_refuted=not result.error)
     file = folder / f"{result.model}.html"
     try:
@@ -246,7 +238,7 @@ def _summarize(console: Console, report: SuiteResult, *, is_standalone: bool) ->
         totals.append(f"spec mutants: {_passed(report.mutants)} refuted")
     if report.unbroken:
         totals.append(f"invariants and properties without a spec mutant: {len(report.unbroken)}")
-    console.print(report.scope.qualified(f"\n{'; '.join(totals)}"))
+    console.print(f"\n{'; '.join(totals)}")
 
 
 def _passed(results: Sequence[ModelResult | SpecMutantResult]) -> str:

@@ -21,12 +21,6 @@ TlcJar = Annotated[
         show_default="the one that `checker tlc` shows",
     ),
 ]
-Strict = Annotated[
-    bool,
-    typer.Option(
-        "--strict/--no-strict", help="Exit with 2 if the result is provisional, because an outdated TLC has given it."
-    ),
-]
 KnownFile = Annotated[
     Path | None,
     typer.Option("--known", metavar="FILE", help="Count and show the findings that this file lists, but do not fail."),
@@ -63,7 +57,7 @@ ModuleConfig = Annotated[
 ]
 SetAside = Annotated[
     list[str] | None,
-    typer.Option(metavar="NAME", help="Do not require this formula of the trace module. May be repeated."),
+    typer.Option(metavar="NAME", help="Do not require this formula of the trace module."),
 ]
 FirstPath = Annotated[
     bool,

@@ -6,6 +6,7 @@ itself.
 
 import ast
 import pkgutil
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from functools import wraps
 from importlib.util import find_spec
@@ -13,8 +14,10 @@ from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
 import typer
+from typer.core import TyperOption
 
 from checker.cli.help import HelpRow, PlainCommand, PlainGroup, exit_codes_paragraph
+from checker.errors import unexpected
 
 Groups = Mapping[str, Mapping[str, str]]
 """The locations of commands, as `module:function`, by their heading in the help and then by name."""
@@ -94,6 +97,38 @@ def program(
     return app
 
 
+def run_program(app: typer.Typer, name: str, describe: Callable[[str], str]) -> None:
+    """Execute the command line of this process. Only a command's own `typer.Exit` can end it with exit code 0 or 1.
+
+    Anything else, such as an exception or a plug-in's `sys.exit`, ends it with 2, because 0 and 1 are verdicts.
+    `describe` completes the message about such an end.
+    """
+    try:
+        app(prog_name=name)
+    except KeyboardInterrupt:
+        raise
+    except BaseException as error:
+        if isinstance(error, SystemExit) and (isinstance(error.__context__, typer.Exit) or error.code == _FAILED):
+            raise
+        try:
+            from checker.terminal import echo
+
+            echo(describe(unexpected(error)), err=True)
+        finally:  # the output may be closed
+            sys.exit(_FAILED)
+
+
+class _Command(PlainCommand):
+    """A command that refuses a second file or name for an option, because it would silently replace the first."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        values, _, given = self.make_parser(ctx).parse_args(list(args))
+        for each in (each for each in given if isinstance(each, TyperOption) and given.count(each) > 1):
+            if not (each.multiple or each.is_flag or str(values[each.name or ""]).replace(".", "").isdecimal()):
+                raise typer.BadParameter("is given twice, but takes only one value", ctx, each)
+        return super().parse_args(ctx, args)
+
+
 def _command(
     title: str,
     location: str,
@@ -119,7 +154,7 @@ def _command(
             raise typer.Exit(_FAILED) from None
 
     single = typer.Typer(add_completion=False)
-    single.command(title, cls=PlainCommand, epilog=str(exit_codes))(run)
+    single.command(title, cls=_Command, epilog=str(exit_codes))(run)
     return typer.main.get_command(single)
 
 

@@ -1,4 +1,4 @@
-"""`checker tlc`: installs a current release of the TLA+ tools, and says which one is used."""
+"""`checker tlc`: installs a current TLC, locks the copy that a project keeps, and says which TLC is used."""
 
 import tempfile
 from collections.abc import Iterator
@@ -11,10 +11,10 @@ import typer
 from checker.cli.options import AsJson, TlcJar
 from checker.errors import CannotCheck
 from checker.progress import Progress
-from checker.scope import PROVISIONAL, Release
+from checker.scope import Release
 from checker.terminal import echo, echo_json
 from checker.tla import features, installation, tlc
-from checker.tla.installation import LATEST, LOCK_FILE, TOOLS_RELEASE, Wanted
+from checker.tla.installation import COMMUNITY_MODULES, LATEST, LOCK_FILE, TOOLS, TOOLS_RELEASE
 from checker.tla.libraries import COMMUNITY, module_texts
 
 _WHY: Final = {
@@ -23,14 +23,15 @@ _WHY: Final = {
     "bundled": "bundled with the checker",
 }
 _TRIAL: Final = "---- MODULE Trial ----\nEXTENDS SequencesExt\nASSUME Reverse(<<1, 2>>) = <<2, 1>>\n====\n"
-_INSTALL: Final = "Options of install"
+_INSTALL: Final = "Options of install and lock"
 
 
 class Status(msgspec.Struct, frozen=True):
     """A description of the TLC that the checker uses.
 
     `origin` is "named", "installed" or "bundled". `community` is the path of the Community Modules' jar, if there is
-    one. `lacks` describes each feature that this TLC does not have.
+    one. `lacks` describes each feature that this TLC does not have. `sha256` is the checksum of `jar`, and `lock` is
+    the path of the lock file that applies, if there is one.
     """
 
     jar: str
@@ -40,19 +41,25 @@ class Status(msgspec.Struct, frozen=True):
     community: str | None
     downloads: list[installation.Download]
     lacks: list[str]
+    sha256: str
+    lock: str | None
 
 
 def tlc_command(
     action: Annotated[
-        Literal["status", "install", "uninstall"],
-        typer.Argument(help="The action to take: status, install or uninstall."),
+        Literal["status", "install", "lock", "uninstall"],
+        typer.Argument(help="The action to take: status, install, lock or uninstall."),
     ] = "status",
+    place: Annotated[
+        str | None,
+        typer.Argument(help="The folder of your repository, or your own address, whose jars to lock."),
+    ] = None,
     release: Annotated[
         str | None,
         typer.Option(
             metavar="TAG",
             help="Install this release of tlaplus/tlaplus.",
-            show_default=f"the locked one, or {TOOLS_RELEASE}",
+            show_default=TOOLS_RELEASE,
             rich_help_panel=_INSTALL,
         ),
     ] = None,
@@ -67,7 +74,7 @@ def tlc_command(
         typer.Option(
             metavar="TAG",
             help="Install this release of tlaplus/CommunityModules.",
-            show_default=f"the locked one, or {LATEST}",
+            show_default=LATEST,
             rich_help_panel=_INSTALL,
         ),
     ] = None,
@@ -91,27 +98,35 @@ def tlc_command(
     tlc_jar: TlcJar = None,
     as_json: AsJson = False,
 ) -> None:
-    """Install a current TLC, or show which one is used.
+    """Install a current TLC, lock it for a project, or show which one is used.
 
     `install` downloads the TLA+ tools and the Community Modules into your cache, verifies the checksums that their
     releases publish, and makes them the default. `uninstall` returns to the bundled TLC, which is from 2020.
 
-    `install` also writes the checksums to tlc.lock in the current directory. Commit that file: where it exists, the
-    command installs exactly the same jars. Delete the file to upgrade.
+    `lock` fixes the TLC of a project. Upstream replaces its jars, so the project keeps its own: `lock` downloads them
+    into the folder unless they are there, and writes their checksums to tlc.lock. Commit both. Where tlc.lock exists,
+    `install` takes those jars, and no command uses others. To upgrade, delete the jars and run `lock` again.
 
     Example: checker tlc install
+             checker tlc lock tools/tla
              checker tlc status
     """
-    if action == "install":
-        tools = Wanted("tlaplus/tlaplus", "tla2tools.jar", TOOLS_RELEASE, release, sha256)
-        community = Wanted(
-            "tlaplus/CommunityModules", tlc.COMMUNITY_JARS[0], LATEST, community_release, community_sha256
-        )
+    if (action == "lock") != bool(place):
+        raise CannotCheck("`lock`, and no other action, takes a folder or an address: `checker tlc lock tools/tla`")
+    tools = TOOLS._replace(release=release, sha256=sha256)
+    community = COMMUNITY_MODULES._replace(release=community_release, sha256=community_sha256)
+    if place:
+        with Progress("tlc", "locking"):
+            file = installation.lock_jars(place, tools, community, api_url, _try_out)
+        done = f"locked the jars of {place} in {file}, which you should commit"
+    elif action == "install":
         with Progress("tlc", "downloading"):
-            installation.install(tools, community, api_url, _try_out)
-        done = f"installed, and pinned in {LOCK_FILE}"
+            done = installation.install(tools, community, api_url, _try_out)
     elif action == "uninstall":
         done = "uninstalled" if installation.uninstall() else "nothing was installed"
+        if installation.lock_file():
+            echo(f"{done}; {LOCK_FILE} applies here, so commands need `checker tlc install` again", err=as_json)
+            return
     status = _status(tlc.locate(tlc_jar))
     if as_json:
         echo_json(status)
@@ -129,7 +144,7 @@ def _try_out(new: installation.Installation) -> None:
     if problem := outcome.error or outcome.violated:
         raise CannotCheck(
             f"TLC {new.tools.release} does not work with the Community Modules {new.community.release} ({problem}); "
-            "nothing was changed. Name other releases"
+            "nothing was changed. Use other releases"
         )
 
 
@@ -143,6 +158,8 @@ def _status(tool: tlc.Tool) -> Status:
         community=str(tool.community) if tool.community else None,
         downloads=[installed.tools, installed.community] if installed else [],
         lacks=list(_lacks(tool)),
+        sha256=installation.sha256_of(tool.jar),
+        lock=str(file) if (file := installation.lock_file()) else None,
     )
 
 
@@ -164,13 +181,13 @@ def _lacks(tool: tlc.Tool) -> Iterator[str]:
 def _lines(status: Status) -> Iterator[str]:
     yield from status.release.lines()
     yield f"jar: {status.jar} ({_WHY[status.origin]})"
+    if status.lock:
+        yield f"locked by: {status.lock}"
     yield f"Community Modules: {status.community or 'none'}"
     yield f"Java: {status.java}"
     for each in status.downloads:
         yield f"{each.name} {each.release}: SHA-256 {each.sha256}, verified against {each.verified_by}"
     yield from (f"lacks {each}" for each in status.lacks)
     for defect in status.release.defects:
-        remedy = f"the checker uses {defect.neutralised_by}" if defect.neutralised_by else defect.remedy
+        remedy = f"the checker uses {defect.neutralised_by}" if defect.neutralised_by else "this TLC gives no verdict"
         yield f"tlaplus issue {defect.issue}: {defect.effect}; {remedy}"
-    if status.release.is_outdated:
-        yield f"results on your own specs are {PROVISIONAL}"

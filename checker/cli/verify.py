@@ -17,7 +17,6 @@ from checker.cli.options import (
     ModuleConfig,
     Position,
     SetAside,
-    Strict,
     Timeout,
     TlcJar,
     TraceModuleFile,
@@ -73,7 +72,7 @@ def verify_command(
         typer.Option(
             "--require-action",
             metavar="NAME",
-            help="Give no verdict unless the run has taken this action of the spec. May be repeated.",
+            help="Give no verdict unless the run has taken this action of the spec.",
         ),
     ] = None,
     known: KnownFile = None,
@@ -83,7 +82,6 @@ def verify_command(
         Path | None, typer.Option("--junit", metavar="FILE", help="Also write the JUnit report to this file.")
     ] = None,
     tlc_jar: TlcJar = None,
-    is_strict: Strict = False,
     libraries: Libraries = None,
     seed_order: Annotated[
         int | None,
@@ -196,7 +194,7 @@ def verify_command(
         echo_verdict(verdict, evidence.history, evidence.run, (out or run) / REPORT_FILE, is_verbose=is_verbose)
     else:
         echo_verdict(verdict, is_verbose=is_verbose)
-    raise typer.Exit(verdict.scope.exit_code(exit_code, is_strict))
+    raise typer.Exit(exit_code)
 
 
 def _beside_saved(verdict: Verdict, run: Path, *, is_partial: bool) -> Verdict:

@@ -16,8 +16,8 @@ from checker.history.blocks import BlockDevice, Guarantee
 from checker.history.cycles import Isolation
 from checker.history.model import Model
 from checker.history.models.append import AppendLists
-from checker.history.models.bank import Bank
-from checker.history.models.counter import Counter
+from checker.history.models.bank import Bank, BankTotals
+from checker.history.models.counter import Counter, CounterBounds
 from checker.history.models.key_value import KeyValue
 from checker.history.models.lock import ExpiringLock, Lock
 from checker.history.models.long_fork import LongFork
@@ -37,6 +37,7 @@ _MODELS: Final[tuple[Model, ...]] = (
     CasRegister(),
     KeyValue(),
     Counter(),
+    CounterBounds(),
     GrowOnlySet(),
     FifoQueue(),
     UnorderedQueue(),
@@ -45,6 +46,7 @@ _MODELS: Final[tuple[Model, ...]] = (
     Lock(),
     ExpiringLock(),
     Bank(),
+    BankTotals(),
     Watch(),
     Sessions(),
     LongFork(),
@@ -62,8 +64,8 @@ _MODELS: Final[tuple[Model, ...]] = (
     ),
 )
 BUILT_IN: Final = {model.name: model for model in _MODELS} | {
-    "append": AppendLists(Isolation.SERIALIZABLE),
-    "rw-register": RwRegisters(Isolation.SERIALIZABLE),
+    "append": AppendLists(Isolation.STRICT_SERIALIZABLE),
+    "rw-register": RwRegisters(Isolation.STRICT_SERIALIZABLE),
     "volume": BlockDevice(VOLUME_GUARANTEES),
 }
 OF_AMBERIO: Final = frozenset((Generations.name, SharedCache.name))

@@ -1,6 +1,7 @@
 """The interface of a consistency model, and `check_history`, which runs a model on each key within a deadline."""
 
 import copy
+import time
 import traceback
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.history.adequacy import FINER_CLOCK, clock_gaps, in_client_order, workload_gaps
 from checker.history.deadline import within
 from checker.history.interpreter import attributes_of
 from checker.operations import History, Operation, read_history
@@ -62,6 +64,12 @@ class Model(ABC):
         per_key: Whether keys are independent objects. If true, `check` is called for each key; otherwise once for all.
         uses_traces: Whether `checker history` calls `check_run` for a run that has traces. `checker verify` always
             does.
+        uses_times: Whether the promise depends on real time. If true, a history is not accepted if its clock is too
+            coarse to order the operations.
+        write_functions: The functions, or kinds of a transaction's steps, that change a key. If there are any, a
+            history is not accepted unless reads could have shown the loss of most of its writes.
+        read_functions: The functions, or kinds of steps, that show the state of a key.
+        needs_final_read: Whether a read must follow every acknowledged write, and not only most of them.
     """
 
     name: str = ""
@@ -69,6 +77,10 @@ class Model(ABC):
     functions: ClassVar[Mapping[str, Signature]] = {}
     per_key: ClassVar[bool] = True
     uses_traces: ClassVar[bool] = False
+    uses_times: bool = False
+    write_functions: ClassVar[tuple[str, ...]] = ()
+    read_functions: ClassVar[tuple[str, ...]] = ("read",)
+    needs_final_read: ClassVar[bool] = False
     needs_witness: bool = True
     """Whether anomalies need a small witness, which may take most of a check's time to find.
 
@@ -154,20 +166,55 @@ _Progress = Anomaly | _Repeated | _Finished | _GivenUp
 
 
 def check_history(
-    model: Model, history: History, deadline_s: float | None = None, *, stops_at_anomaly: bool = False
+    model: Model,
+    history: History,
+    deadline_s: float | None = None,
+    *,
+    stops_at_anomaly: bool = False,
+    trusts_copy: bool = False,
+    trusts_workload: bool = False,
 ) -> Check:
     """Check a history against a model, and return a result whose status is accepted, refused or unchecked.
 
     A malformed operation, an exception in the model and a missed deadline are reported in the result's `reasons`, and
     not raised. Anomalies found until then are kept. A history in which no operation saw another's effect is never
-    accepted.
+    accepted, and neither is one that was recorded in a way that hides anomalies (see adequacy.py).
 
     Args:
         deadline_s: The number of seconds that all keys share. The model and the history are then pickled, and the check
             runs in another process. With None, it runs to its end in this process.
         stops_at_anomaly: Whether to stop at the first anomaly, which may then lack a witness. The remaining keys stay
             unchecked.
+        trusts_copy: Whether the other process has all that the model depends on, because the caller has changed no
+            module. If not, a model that is not built in and has kept the deadline there is run again in this process,
+            and that result counts.
+        trusts_workload: Whether to skip the rules on how the history was recorded, because the caller has planned
+            every operation.
     """
+    began_s = time.monotonic()
+    checked = partial(_check, model, stops_at_anomaly=stops_at_anomaly, trusts_copy=trusts_copy)
+    check = checked(history, deadline_s)
+    if trusts_workload or check.status != "accepted":
+        return check
+    reasons = list(clock_gaps(history.operations)) if model.uses_times else []
+    if model.write_functions:
+        functions = model.write_functions, model.read_functions
+        reasons += workload_gaps(history, *functions, needs_final_read=model.needs_final_read)
+    if model.uses_times and not reasons and (ordered := in_client_order(history.operations)):
+        again = checked(History(ordered), deadline_s and began_s + deadline_s - time.monotonic())
+        reasons = again.reasons or [
+            f"if each client's operations keep their order where their times are equal, there is a {anomaly.name} "
+            f"({anomaly.explanation.rstrip('.')}); {FINER_CLOCK}, so that successive times differ"
+            for anomaly in again.anomalies[:1]
+        ]
+    if not reasons:
+        return check
+    return msgspec.structs.replace(check, reasons=reasons, keys=dict.fromkeys(check.keys, "unchecked"))
+
+
+def _check(
+    model: Model, history: History, deadline_s: float | None, *, stops_at_anomaly: bool, trusts_copy: bool
+) -> Check:
     if stops_at_anomaly:
         model = copy.copy(model)
         model.needs_witness = False
@@ -190,6 +237,9 @@ def check_history(
                 break
     except CannotCheck as error:
         progress.insert(0, _GivenUp(str(error)))
+    else:
+        if deadline_s is not None and not (trusts_copy or type(model).__module__.startswith(f"{__package__}.")):
+            return _check(model, history, None, stops_at_anomaly=stops_at_anomaly, trusts_copy=True)
     return _result(model, progress, sorted(by_key), outcomes)
 
 

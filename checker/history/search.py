@@ -57,10 +57,10 @@ class Search:
 
     def __init__(self, machine: Machine, operations: Sequence[Operation], budget: int = CONFIGURATIONS_MAX) -> None:
         by_invocation = sorted(operations, key=attrgetter("invoke_us"))
-        self.certain = sorted((each for each in operations if each.outcome == "ok"), key=attrgetter("return_us", "id"))
+        self.certain = sorted((each for each in by_invocation if each.outcome == "ok"), key=attrgetter("return_us"))
         self._machine = machine
         self._budget = budget
-        self._running = list(_running(self.certain, by_invocation))
+        self._running = list(running(self.certain, by_invocation))
         self._seen = defaultdict[int, dict[tuple[Hashable, frozenset[int | str]], list[frozenset[int | str]]]](dict)
         self._uncertain = defaultdict[str, list[Operation]](list)  # equal requests are interchangeable
         for each in by_invocation:
@@ -141,13 +141,13 @@ class Search:
         return unseen
 
 
-def _running(by_return: Sequence[Operation], by_invocation: Sequence[Operation]) -> Iterator[list[Operation]]:
+def running(by_return: Sequence[Operation], by_invocation: Sequence[Operation]) -> Iterator[list[Operation]]:
     """Yield, at the return of each successful operation, those that are in progress, earliest return first."""
     future = [each for each in reversed(by_invocation) if each.outcome == "ok"]
-    running: list[Operation] = []
+    current: list[Operation] = []
     for due in by_return:
         while future and future[-1].invoke_us <= due.latest_us:
-            running.append(future.pop())
-        running.sort(key=attrgetter("return_us", "id"))
-        yield running
-        running = running[1:]
+            current.append(future.pop())
+        current.sort(key=attrgetter("return_us"))
+        yield current
+        current = current[1:]

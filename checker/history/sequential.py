@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from checker.history.model import Model
 from checker.history.search import ILLEGAL, Configuration, Machine, OverBudget, Search
 from checker.operations import Operation, brief
+from checker.scope import counted
 from checker.verdict import Anomaly
 
 WITNESS_LEVELS: Final = 24  # how many operations a witness reaches back
@@ -28,6 +29,7 @@ class SequentialModel(Model):
     """
 
     initial: Hashable = None
+    uses_times = True
 
     @abstractmethod
     def step(self, state: Any, function: str, argument: Any) -> tuple[Hashable, object]:
@@ -53,7 +55,7 @@ class SequentialModel(Model):
         states = {each.state for each in search.configurations(level)}
         possible = sorted({brief(self.step(state, stuck.function, stuck.argument)[1]) for state in states})
         given = (
-            f"After any order of the first {level - WITNESS_LEVELS:,} operations, no"
+            f"After any order of the first {counted(level - WITNESS_LEVELS, 'operation')}, no"
             if level > WITNESS_LEVELS
             else "No"
         )

@@ -19,7 +19,6 @@ import os
 import re
 import tempfile
 import time
-import tomllib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -27,8 +26,9 @@ from pathlib import Path
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.resources import are_ours
+from checker.modelcheck.vacuity import Review
 from checker.scope import Scope, SpecScope
+from checker.text import read_text, read_toml
 from checker.tla import tlc, tlc_config
 from checker.tla.libraries import module_texts, write_modules
 
@@ -38,6 +38,8 @@ SMALL_STATES_MAX = 12_500  # a few seconds of TLC
 MUTANTS_FILE = "mutants.toml"
 _COUNT = re.compile(r"^\\\*\s*distinct states:\s*([\d,]+)\s*$", re.MULTILINE)
 _UNEXPLORED = re.compile(r"^[\d,]+ states generated, .* ([1-9][\d,]*) states left on queue", re.MULTILINE)
+_INITIAL = re.compile(r"^Finished computing initial states: (\d+) ", re.MULTILINE)
+_CHECKS = ("INVARIANT", "PROPERTY", "POSTCONDITION", "_POSSIBLE")
 _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
 
 
@@ -59,29 +61,30 @@ class BoundedModel:
     properties: tuple[str, ...]
     check_deadlock: bool | None = None
     """Whether a deadlock is an error. None means that no file sets this option, and has the same effect as True."""
-    postconditions: tuple[str, ...] = ()
+    described: tuple[str, ...] = ()
+    """The invariants, properties and postconditions, as a verdict names them."""
     has_only_assumptions: bool = False
     """Whether the configuration names no behaviour and nothing to check on one, but the spec has an ASSUME."""
+    has_only_assertions: bool = False
+    """Whether the configuration checks no formula on its behaviours, but their actions call Assert."""
     is_standalone: bool = False
     libraries: tuple[Path, ...] = ()
     notes: tuple[str, ...] = ()
     """Notes for the user on the ways in which the model is not checked exactly as it is written."""
+    review: Review | None = None
+    """What finds the unchecked parts of a standalone model. The models of a suite have spec mutants for that."""
 
     @property
     def scope(self) -> SpecScope:
         """The summary for reports of what a complete search of this model does and does not check."""
-        checked = self.checks + self.postconditions
+        checked = ("the assertions",) if self.has_only_assertions else self.described
         if self.has_only_assumptions:
             omitted = {"behaviours": f"{self.config.name} names none"}
-            return SpecScope(self.name, ("the assumptions",), omitted, False, is_ours=self.is_ours)
+            return SpecScope(self.name, ("the assumptions",), omitted, False)
+        omitted = self.review.omitted if self.review else {}
         if self.check_deadlock is False:
-            return SpecScope(self.name, checked, {tlc.DEADLOCK: "switched off"}, True, is_ours=self.is_ours)
-        return SpecScope(self.name, (*checked, tlc.DEADLOCK), {}, True, is_ours=self.is_ours)
-
-    @property
-    def is_ours(self) -> bool:
-        """Whether the configuration and all modules that it can use come with Amberio."""
-        return are_ours(self.config, *self.directories)
+            return SpecScope(self.name, checked, {tlc.DEADLOCK: "switched off", **omitted}, True)
+        return SpecScope(self.name, (*checked, tlc.DEADLOCK), omitted, True)
 
     @property
     def checks(self) -> tuple[str, ...]:
@@ -199,10 +202,10 @@ def read_model(config: Path, libraries: Sequence[Path]) -> BoundedModel:
     """Read a bounded model from its TLC configuration file.
 
     The model's module is searched for next to the file, and then in the folders `libraries`. Raises CannotCheck if
-    CHECK_DEADLOCK has an invalid value.
+    the configuration is not valid.
     """
     module_name, _, name = config.name.removesuffix(".cfg").partition(".")
-    text = config.read_text(encoding="utf-8", errors="replace")
+    text = tlc_config.read(config)
     if other := _MODULE.search(text):
         module_name = other.group(1)
     count = _COUNT.search(text)
@@ -217,7 +220,7 @@ def read_model(config: Path, libraries: Sequence[Path]) -> BoundedModel:
         invariants=tlc_config.names(text, "INVARIANT"),
         properties=tlc_config.names(text, "PROPERTY"),
         check_deadlock=tlc_config.check_deadlock(text),
-        postconditions=tlc_config.names(text, "POSTCONDITION"),
+        described=tlc_config.described(text, (name for each in _CHECKS for name in tlc_config.names(text, each))),
         libraries=tuple(libraries),
     )
 
@@ -234,14 +237,14 @@ def _read_mutants(path: Path, models: Sequence[BoundedModel]) -> _Mutants:
     Raises CannotCheck if the file is missing or malformed, or if a mutant cannot be applied or names an unknown model
     or invariant.
     """
-    try:
-        file = msgspec.convert(tomllib.loads(path.read_text()), _Mutants)
-    except FileNotFoundError:
+    if not path.exists():
         raise CannotCheck(
             f"{path}: no such file; list the spec's spec mutants there, or check one model without spec mutants: "
             f"checker model {models[0].module} --config {models[0].config} --library {path.parent}"
-        ) from None
-    except (OSError, tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
+        )
+    try:
+        file = msgspec.convert(read_toml(path), _Mutants)
+    except msgspec.ValidationError as error:
         raise CannotCheck(f"{path}: {error}") from error
     checks = {model.name: model.checks for model in models}
     for mutant in file.mutant:
@@ -322,6 +325,7 @@ def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s:
     except CannotCheck as refusal:  # other models may need less
         return ModelResult(model.name, model.description, 0, 0.0, error=str(refusal))
     problem = error = None
+    notes, unused = [*model.notes, *outcome.warnings], model.review.unused_claims if model.review else []
     if outcome.violated == tlc.DEADLOCK:
         problem = (
             f"deadlock reached; if its behaviours are meant to end, add CHECK_DEADLOCK FALSE to {model.config.name}"
@@ -343,10 +347,26 @@ def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s:
         )
     elif left := _UNEXPLORED.search("\n".join(outcome.log)):
         error = f'TLC stopped before it had explored {left[1]} of the states that it found; remove any TLCSet("exit")'
+    elif outcome.distinct and _INITIAL.findall("\n".join(outcome.log).replace(",", "")) == [str(outcome.generated)]:
+        error = (
+            "no action is enabled in any initial state, so no step was checked; correct the constants in "
+            f"{model.config.name} or, if only those states are meant, let the next-state relation be UNCHANGED vars"
+        )
+    elif not model.scope.checked and model.states is None and model.is_standalone:
+        error = f"{model.config.name} checks nothing; add an INVARIANT or a PROPERTY, or remove CHECK_DEADLOCK FALSE"
+    elif unused and model.scope.checked == (tlc.DEADLOCK,) and not (model.check_deadlock or model.states):
+        error = (
+            f"{model.config.name} checks only for deadlock, and not {unused[0]}; add an INVARIANT or a PROPERTY or, if "
+            "that is intended, CHECK_DEADLOCK TRUE"
+        )
     elif model.states is None and not model.is_standalone:
         problem = f"{model.config.name} promises no number of states: add \\* distinct states: {outcome.distinct}"
     elif model.states not in (None, outcome.distinct):
         problem = f"{outcome.distinct} distinct states, but {model.config.name} promises {model.states}"
+    elif model.review:
+        findings, doubts = model.review.findings(tool, outcome, model.directories, HEAP_MB, timeout_s)
+        error = tlc_config.unless_intended(findings) if findings else None
+        notes += doubts
     return ModelResult(
         model=model.name,
         description=model.description,
@@ -358,7 +378,7 @@ def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s:
         error=error,
         behaviour=outcome.behaviour,
         log=outcome.log,
-        notes=list(model.notes),
+        notes=notes,
     )
 
 
@@ -382,9 +402,9 @@ def check_mutant(
     began, before = time.monotonic(), _cpu_seconds()
     with tempfile.TemporaryDirectory(prefix="mutant-") as scratch:
         directory = write_modules(module_texts(model.directories), Path(scratch))
-        (directory / f"{mutant.module}.tla").write_text(changed_module(model.directories, mutant))
+        (directory / f"{mutant.module}.tla").write_text(changed_module(model.directories, mutant), encoding="utf-8")
         config = directory / model.config.name
-        config.write_text(checking_only(model.config.read_text(), mutant.breaks))
+        config.write_text(checking_only(read_text(model.config), mutant.breaks), encoding="utf-8")
         outcome = tlc.run(
             tool,
             directory / model.module.name,
@@ -420,7 +440,7 @@ def changed_module(directories: Sequence[Path], mutant: SpecMutant) -> str:
     module = _find_module(mutant.module, directories)
     if not module.is_file():
         raise CannotCheck(f"spec mutant {mutant.name}: there is no module {module}")
-    text = module.read_text()
+    text = read_text(module)
     found = text.count(mutant.find)
     if found != 1 or "\n" in mutant.find:
         raise CannotCheck(
@@ -473,9 +493,7 @@ def check(
             check_mutant(tool, suite.model(mutant.model), mutant, workers=workers, timeout_s=timeout_s)
         )
         seen(mutant_results[-1])
-    mutated = (
-        SpecScope(each.name, (each.breaks,), {}, True, is_ours=suite.model(each.model).is_ours) for each in mutants
-    )
+    mutated = (SpecScope(each.name, (each.breaks,), {}, True) for each in mutants)
     scope = Scope([tool.release], [*(model.scope for model in models), *mutated])
     failed = (suite.model(result.model) for result in model_results if result.violated or result.error)
     unproven = {name for model in failed for name in model.checks}

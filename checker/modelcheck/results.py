@@ -17,6 +17,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.modelcheck.model import BoundedModel, ModelResult, Suite, read_suites
+from checker.text import read_text
 from checker.tla import tla_source, tlc
 from checker.tla.expression import Level
 from checker.tla.libraries import dependencies, module_texts, without_comments
@@ -47,7 +48,7 @@ class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def digest(model: BoundedModel) -> str:
     """Return a digest of a model's configuration and of all modules that it uses, ignoring comments and blank lines."""
     modules = dependencies(module_texts(model.directories), model.module.stem)
-    config = without_comments(model.config.read_text(encoding="utf-8"))
+    config = without_comments(read_text(model.config))
     return digest_of([config, *sorted(map(without_comments, modules.values()))])
 
 
@@ -63,7 +64,7 @@ def read_runs(specs: Path) -> list[LongRun]:
     The list is empty if the file does not exist. Raises CannotCheck if a row is malformed.
     """
     path = specs / LONG_RUNS
-    lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
+    lines = read_text(path).splitlines() if path.exists() else []
     try:
         return msgspec.convert(list(csv.DictReader(lines)), list[LongRun], strict=False)
     except msgspec.ValidationError as error:

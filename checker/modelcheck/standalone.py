@@ -7,17 +7,22 @@ directory, which has symbolic links to the other files of the model's folder.
 import re
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
 from checker.modelcheck.model import BoundedModel, Suite, read_model
-from checker.tla import pluscal, tlc, tlc_config
+from checker.modelcheck.vacuity import Review
+from checker.tla import pluscal, sany, tla_source, tlc, tlc_config
+from checker.tla.expression import spelling
 from checker.tla.libraries import dependencies, module_texts, without_comments, write_modules
 from checker.untrusted import replace_file
 
-_EMBEDDED_CONFIG: Final = r"(?s)-{{4,}}\s*CONFIG\s+{name}\s*-{{4,}}(.*?)(?:={{4,}}|\Z)"
+RETRANSLATED: Final = ".retranslated"
+"""The end of the name of a model that has a fresh translation of its PlusCal, in place of the one in the file."""
+_EMBEDDED_CONFIG: Final = r"(?ms)-{{4,}}\s*CONFIG\s+{name}\s*-{{4,}}(.*?)(?:^={{4,}}|\Z)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,33 +54,53 @@ class Reader:
         """
         module_texts(self.libraries)  # TLC would ignore a library that it cannot read
         if not path.is_dir():
-            return Suite([self._model(path, config)], [])
+            return Suite(self._models(path, config), [])
         if config is not None:
             raise CannotCheck(f"--config {config} needs a module, but {path} is a folder")
         if not (configs := sorted(path.glob("*.cfg"))):
             raise CannotCheck(f"{path}: has no .cfg file; name a .tla file, or a folder with models")
-        return Suite([self._model(_module_of(each), each) for each in configs], [])
+        return Suite([model for each in configs for model in self._models(_module_of(each), each)], [])
 
-    def _model(self, module: Path, given: Path | None) -> BoundedModel:
+    def _models(self, module: Path, given: Path | None) -> list[BoundedModel]:
+        """Return the model as it is written and, if a translation of PlusCal may be stale, with a fresh one too.
+
+        A text that differs is not enough to fail, because another release of the translator may have written it.
+        """
         if module.suffix != ".tla" or not module.is_file():
             raise CannotCheck(f"{module}: is not a TLA+ module; name a .tla file, or a folder with models")
         texts = dependencies(module_texts([module.parent, *self.libraries]), module.stem)
+        model = self._model(module, given, texts)
+        if self.retranslates or all(self._is_current(name, text) for name, text in texts.items()):
+            return [model]
+        fresh = replace(self, retranslates=True)._model(module, given, texts)
+        note = "a translation differs from its PlusCal, so a fresh one is checked too; run the translator again"
+        return [model, replace(fresh, name=model.name + RETRANSLATED, states=None, notes=(note, *fresh.notes))]
+
+    def _model(self, module: Path, given: Path | None, texts: dict[str, str]) -> BoundedModel:
         translations, notes = self._translated(texts)
         config = given or module.with_suffix(".cfg")
         if given is None and not config.exists():
             embedded = re.search(_EMBEDDED_CONFIG.format(name=re.escape(module.stem)), texts[module.stem])
+            if embedded:
+                tlc_config.validate("\n" * embedded.string.count("\n", 0, embedded.start(1)) + embedded[1], str(module))
             if embedded or module.stem in translations:
                 notes += [] if embedded else [f"there is no {config.name}, so the translator's configuration is used"]
                 config = Path(tempfile.mkdtemp(dir=self.scratch), config.name)
                 config.write_text(embedded[1] if embedded else translations[module.stem].config, encoding="utf-8")
         if not config.is_file():
             raise CannotCheck(f"{config}: no such file; name a configuration of TLC with --config")
-        used = dict(tlc_config.sections(config.read_text(encoding="utf-8", errors="replace")))
+        used = dict(tlc_config.sections(settings := tlc_config.read(config)))
         if "ALIAS" in used and "ALIAS" in self.tool.features.missing_keywords:
             notes.append("this TLC does not know ALIAS, so a counterexample shows all variables")
         if translations:
             module = self._beside(module, {name: each.module for name, each in translations.items()})
         model = read_model(config, self.libraries)
+        texts = texts | {name: each.module for name, each in translations.items()}
+        with suppress(sany.SpecError):  # TLC will report it
+            source = tla_source.parse(self.tool.parser, texts, module.stem)
+            tlc_config.require_temporal_properties(settings, str(config), source.levels)
+            has_only_assertions = not model.described and _asserts(source, settings)
+            model = replace(model, has_only_assertions=has_only_assertions, review=Review(source, module, settings))
         if used.keys() <= {"CONSTANT", "CHECK_DEADLOCK"}:
             code = "\n".join(map(without_comments, texts.values()))
             model = replace(model, has_only_assumptions=bool(re.search(r"\bASSUM(E|PTION)\b", code)))
@@ -91,11 +116,6 @@ class Reader:
                 translations[name] = pluscal.translate(self.tool.parser, name, text)
                 copy = self._kept(name, translations[name])
                 notes.append(f"the PlusCal in {name}.tla was translated; line numbers refer to {copy}")
-            elif not self._is_current(name, text):
-                notes.append(
-                    f"the translation in {name}.tla was checked as it is written, but is not what this translator "
-                    "makes of the algorithm; if that has changed, use --translate"
-                )
         if self.retranslates and not translations:
             raise CannotCheck(f"--translate: there is no PlusCal in {', '.join(sorted(texts))}; leave the option out")
         return translations, notes
@@ -109,10 +129,15 @@ class Reader:
         return str(file)
 
     def _is_current(self, name: str, text: str) -> bool:
+        if not pluscal.has_algorithm(text) or pluscal.is_untranslated(text):
+            return True
         try:
             new = pluscal.translate(self.tool.parser, name, text).module
-        except CannotCheck:  # it may be written for a newer translator
-            return False
+        except CannotCheck as error:
+            raise CannotCheck(
+                f"{error}; so its translation may be stale. Correct the algorithm, run `checker tlc install` for a "
+                "newer translator, or remove the dashes of --algorithm to check only the TLA+"
+            ) from error
         return pluscal.translation_in(new) == pluscal.translation_in(text)
 
     def _beside(self, module: Path, changed: dict[str, str]) -> Path:
@@ -125,6 +150,14 @@ class Reader:
             if not (folder / entry.name).exists():
                 (folder / entry.name).symlink_to(entry.absolute())
         return folder / module.name
+
+
+def _asserts(source: tla_source.Source, config: str) -> bool:
+    """Return whether the behaviour that a configuration names can evaluate an Assert."""
+    keywords = ("SPECIFICATION", "INIT", "NEXT", "CONSTRAINT", "ACTION_CONSTRAINT")
+    names = [name for keyword in keywords for name in tlc_config.names(config, keyword)]
+    formulas = map(source.named, (*names, *tlc_config.replacements(config).values()))
+    return any(spelling(each.operator) == "Assert" for each in source.behind(*formulas))
 
 
 def _module_of(config: Path) -> Path:

@@ -17,7 +17,6 @@ import re
 import shutil
 import tempfile
 import threading
-import tomllib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -32,6 +31,7 @@ from checker.modelcheck.model import BoundedModel, find_models, module_folders
 from checker.modelcheck.weakenings import Weakening, switched, weakened, weakenings
 from checker.replay.driver import driver_of, source_of
 from checker.replay.trace_data import data_module
+from checker.text import read_text, read_toml
 from checker.tla import tla_source, tlc
 from checker.tla.libraries import module_texts, write_modules
 from checker.tla.tlc_config import sections
@@ -144,8 +144,8 @@ def read_survivors(path: Path) -> list[Survivor]:
     if not path.exists():
         return []
     try:
-        return msgspec.convert(tomllib.loads(path.read_text(encoding="utf-8")), _Survivors).survivor
-    except (OSError, tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
+        return msgspec.convert(read_toml(path), _Survivors).survivor
+    except msgspec.ValidationError as error:
         raise CannotCheck(f"{path}: {error}") from error
 
 
@@ -325,7 +325,7 @@ def _write_switched(
         by_module.setdefault(weakening.module, []).append((number, weakening))
     for module, own in by_module.items():
         path = folder / f"{module}.tla"
-        path.write_text(switched(path.read_text(encoding="utf-8"), own, SWITCH, SWITCH_MODULE), encoding="utf-8")
+        path.write_text(switched(read_text(path), own, SWITCH, SWITCH_MODULE), encoding="utf-8")
     (folder / f"{SWITCH_MODULE}.tla").write_text(f"---- MODULE {SWITCH_MODULE} ----\nVARIABLE {SWITCH}\n====\n")
     config = dict[str, str]()
     for keyword, body in sections(driver_of(manifest).config):
@@ -359,7 +359,7 @@ def _init_and_next(manifest: Manifest, config: dict[str, str]) -> tuple[str, str
     if "INIT" in config and "NEXT" in config:
         return config["INIT"].strip(), config["NEXT"].strip()
     name = config.get("SPECIFICATION", "").strip()
-    text = (manifest.file(f"{manifest.trace_module}.tla")).read_text(encoding="utf-8")
+    text = read_text(manifest.file(f"{manifest.trace_module}.tla"))
     found = re.search(rf"^{name}\s*==\s*(\w+)\s*/\\\s*\[\]\s*\[(\w+)\]_", text, re.MULTILINE) if name else None
     if found is None:
         raise CannotCheck(
@@ -421,7 +421,7 @@ class ModelOracle:
             folder = Path(scratch)
             write_modules(module_texts(model.directories), folder)
             path = folder / f"{weakening.module}.tla"
-            path.write_text(weakened(path.read_text(encoding="utf-8"), weakening), encoding="utf-8")
+            path.write_text(weakened(read_text(path), weakening), encoding="utf-8")
             outcome = self._check(model, folder)
         promised = model.states or 0
         if outcome.violated is not None:
@@ -452,7 +452,7 @@ class ModelOracle:
 def _operators(tool: tlc.Tool, model: BoundedModel) -> set[tuple[str, str]]:
     """Return the definitions that a model's SPECIFICATION or NEXT uses, each as (module, name)."""
     source = tla_source.read(tool.parser, model.directories, model.module.stem)
-    config = sections(model.config.read_text(encoding="utf-8"))
+    config = sections(read_text(model.config))
     names = [body.strip() for keyword, body in config if keyword in ("SPECIFICATION", "NEXT")]
     return {(source.definitions[name].module, name) for name in source.used_by(names)}
 

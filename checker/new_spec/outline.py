@@ -10,13 +10,13 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.tla import expression as ex
 from checker.tla import pluscal, sany, temporal, tla_source, tlc_config
+from checker.tla.actions import Replacements
 from checker.tla.expression import Expression, Kind
 from checker.tla.libraries import dependencies, module_texts
 from checker.tla.literals import NULL
 from checker.tla.printer import Printer
-from checker.tla.tla_source import Source, one_line
+from checker.tla.tla_source import Source
 
-_ASSIGNED: Final = re.compile(r"(\w+)\s*(=|<-)\s*(?:\[\s*(\w+)\s*\])?")
 _STRING: Final = re.compile(r'"(?:[^"\\\n]|\\.)*"')
 _STRING_OR_WORD: Final = re.compile(r'"[^"]*"|\w+')
 _NOTHING: Final = re.compile(r"(?i:nil|none|null|nobody|nothing)|No[A-Z]\w*")
@@ -98,7 +98,7 @@ def read(
         if pluscal.is_untranslated(text)
     }
     source = tla_source.parse(parser, module_texts(folders) | translations, module.stem)
-    settings = _config(config or module.with_suffix(".cfg"), required=config is not None)
+    settings = _config(config or module.with_suffix(".cfg"), source, required=config is not None)
     specification, whole = _specification(module, source, settings)
     assert whole.next is not None
     assigned, replaced = _constants(settings)
@@ -111,10 +111,16 @@ def read(
     # An action that the configuration replaces must be called, not copied.
     opaque = source.without({*replaced, *given})
     actions = list(_numbered(_actions(opaque, Action("Next", (), whole.next, source.printer), is_whole=True)))
+    copies = [*whole.init, whole.next, *(each for it in actions for each in (it.formula, *dict(it.sets).values()))]
+    if name := Replacements(source, module.stem, settings).misapplied_in(ex.all_of(copies)):
+        raise CannotCheck(
+            f"{module}: its actions are inside an INSTANCE, where a copy would change the replacement of {name}; "
+            f"name the module of {name} in the configuration, as in `{name} <- [Module]Other`"
+        )
     single = {name: name for name, value in guessed.items() if value == name}
     strings = {each.name for each in source.walk() if each.kind in (Kind.STRING, Kind.FIELD)}
-    strings.update(each[1:-1] for each in _STRING.findall("\n".join([*guessed.values(), settings])))
-    strings.update(action.name for action in actions)
+    strings.update(each[1:-1] for each in _STRING.findall("\n".join(guessed.values())))
+    strings.update(tlc_config.strings(settings), (action.name for action in actions))
     loggable, model_values = _loggable(assigned | single, strings)
     return Outline(
         module=module.stem,
@@ -154,6 +160,9 @@ def _notes(
     for keyword, remedy in (("CONSTRAINT", "spec.invariants"), ("ACTION_CONSTRAINT", "spec.properties, as [][A]_vars")):
         for name in tlc_config.names(config, keyword):
             yield f"{keyword} {name} is left out, as it only bounds a model; to demand it of traces, add it to {remedy}"
+    for keyword in ("POSTCONDITION", "_POSSIBLE"):
+        for name in tlc_config.names(config, keyword):
+            yield f"{keyword} {name} is left out, as it concerns a whole search of the model, and not one trace"
     for name, logged in model_values.items():
         if logged != name:
             yield f'log the model value {name} as "{logged}": "{name}" is also a string, a field or an action'
@@ -161,9 +170,11 @@ def _notes(
         yield f"the first run follows only Init and Next, and may violate {part.text(source)}"
 
 
-def _config(config: Path, *, required: bool) -> str:
+def _config(config: Path, source: Source, *, required: bool) -> str:
     if config.is_file():
-        return config.read_text(encoding="utf-8", errors="replace")
+        text = tlc_config.read(config)
+        tlc_config.require_defined(text, str(config), {*source.levels, *source.constants})
+        return text
     if required:
         raise CannotCheck(f"{config}: no such file; name a configuration of TLC")
     return ""
@@ -189,10 +200,10 @@ def _specification(module: Path, source: Source, config: str) -> tuple[str, temp
 def _constants(config: str) -> tuple[dict[str, str], dict[str, str]]:
     """Return a configuration's `=` assignments and its `<-` replacements, keyed as in a manifest's `spec.constants`."""
     found: dict[str, dict[str, str]] = {"=": {}, "<-": {}}
-    pieces = _ASSIGNED.split(" ".join(body for keyword, body in tlc_config.sections(config) if keyword == "CONSTANT"))
-    for at in range(1, len(pieces), 4):
-        name, sign, module, value = pieces[at : at + 4]
-        found[sign][f"{module}!{name}" if module else name] = one_line(value)
+    for name, arguments, sign, module, value in tlc_config.constants(config):
+        if arguments:
+            raise CannotCheck(f"a manifest cannot assign to {name}{arguments}; replace the whole of {name} with <-")
+        found[sign][f"{module}!{name}" if module else name] = value
     return found["="], found["<-"]
 
 

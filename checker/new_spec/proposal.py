@@ -20,7 +20,10 @@ from checker.tla.literals import INTEGER_MAX, literal
 from checker.trace.logs import read_records
 
 ANY_STEP: Final = "AnyStep"
-"""The kind of event for records that have no name, or whose name matches no action."""
+"""The kind of event for records that have no name, or whose name matches no action.
+
+The proposal does not give it the latter, because they could then be any step. The user must decide what they are.
+"""
 
 _NODE_KEYS: Final = ("node", "node_id", "nid", "host", "server", "replica", "process", "self")
 _ARGUMENTS_KEYS: Final = ("args", "event_args", "arguments", "params")
@@ -37,6 +40,11 @@ class _Kind:
     names: Sequence[str]
     records: Sequence[_Record]
     paths: Mapping[str, str]
+
+    @property
+    def unmatched(self) -> list[str]:
+        """The names that match no action."""
+        return [name for name in self.names if name and self.action.name == ANY_STEP]
 
     @property
     def fields(self) -> dict[str, str]:
@@ -108,7 +116,7 @@ class Proposal:
 
     def _parameters(self, action: Action, records: Sequence[_Record]) -> Iterator[tuple[str, str]]:
         """Yield (name, path) for each parameter that is logged by name, in a list of arguments, or as the node."""
-        paths = _common_paths(records)
+        paths = _common_paths(records) if records else list(filter(None, [self._node]))
         called = [(name, action.printer.text(each)) for name, each in arguments(self.outline.source, action.formula)]
         listed = _find(_ARGUMENTS_KEYS, paths)
         firsts = Counter(each.bounds[0][1] for each in self.outline.actions if each.bounds)
@@ -145,8 +153,11 @@ class Proposal:
     def _notes(self) -> Iterator[str]:
         for kind in self._kinds:
             if kind.action.name == ANY_STEP:
-                names = " or ".join(f"the name {name!r}" if name else "no name" for name in kind.names)
-                yield f"a record with {names} may be any step of the spec, or none; see event.{ANY_STEP}"
+                if kind.unmatched:
+                    names = ", ".join(map(repr, kind.unmatched))
+                    yield f"no action matches {names}; there is no verdict until `names` or `ignored` lists each"
+                if "" in kind.names:
+                    yield f"a record with no name may be any step of the spec, or none; see event.{ANY_STEP}"
             elif missing := [name for name, _ in kind.action.bounds if name not in kind.paths]:
                 yield f"no field was found for {', '.join(missing)} of {kind.action.name}, so any value is allowed"
 

@@ -212,6 +212,7 @@ def _files(manifest: Manifest) -> Iterator[Path]:
     yield from (manifest.file(f"{root}.cfg") for root in roots)
     roots += [spec.module, *re.findall(r"\bINSTANCE\s+(\w+)", spec.definitions)] if spec else []
     yield from (manifest.file(f"{module}.tla") for root in roots for module in dependencies(texts, root))
+    yield from filter(None, [manifest.spec_config])
     yield from (folder / each.model for each in manifest.refines if each.model)
     if manifest.history and manifest.history.endswith(".py"):
         yield folder / manifest.history

@@ -38,7 +38,10 @@ def other_release(run_dir: Path, more_dirs: Sequence[Path] = ()) -> str:
 
     The result says which release can check the run. Call this function only for a run of Amberio's nodes.
     """
-    run, starts, current = RunFile.read(run_dir), node_starts(run_dir, more_dirs), _schema()
+    run, starts, installed = RunFile.read(run_dir), node_starts(run_dir, more_dirs), _installed()
+    current = installed.version
+    if any(all(start.get("schema") == each for start in starts.values()) for each in installed.earlier if starts):
+        return ""
     for path, start in starts.items():
         if isinstance(schema := start.get("schema"), int) and schema != current:
             found = f"{path} has the trace schema {schema}, and this release has {current}"
@@ -96,8 +99,8 @@ def _fields(run_dir: Path) -> dict[str, Any]:
     return {}
 
 
-def _schema() -> int:
-    """Return the trace schema that the installed specs describe."""
-    if (version := manifests.default_version(specs())) is None:
+def _installed() -> manifests.StartEvent:
+    """Return the first event of the traces that the installed specs describe, with their schemas."""
+    if (start := manifests.default_start(specs())) is None:
         raise CannotCheck(f"{specs()}: has no default manifest; install Amberio again")
-    return version
+    return start

@@ -38,10 +38,11 @@ class _Calls(NamedTuple):
     possible: frozenset[str] = frozenset()
 
 
-def actions_taken(replay: Replay) -> dict[str, bool | None]:
+def actions_taken(replay: Replay, *, may_replay: bool = True) -> dict[str, bool | None]:
     """Return whether an accepted replay has taken each action of the spec, or None where that is not known.
 
-    If the spec has no next-state relation, the kinds of events stand for its actions.
+    If the spec has no next-state relation, the kinds of events stand for its actions. If `may_replay` is false,
+    TLC is not run, and only the syntax tree decides.
     """
     manifest, config = replay.manifest, replay.driver.config
     source = replay.driver.source
@@ -67,9 +68,33 @@ def actions_taken(replay: Replay) -> dict[str, bool | None]:
     is_derived = replay.driver.checks.covers_specification and bool(manifest.spec or manifest.refines)
     if has_unnamed_steps and evaluates_next:
         tests = _with_changes(replay, tests, (each for each in actions if each.name not in certain))
-    found = dict.fromkeys(certain, True) | _noted(replay, own, tests)
+    found = dict.fromkeys(certain, True) | (_noted(replay, own, tests) if may_replay else dict.fromkeys(tests))
     is_complete = not has_unnamed_steps or evaluates_next or is_derived
     return {each.name: found.get(each.name, False) if is_complete else found.get(each.name) or None for each in actions}
+
+
+def only_stutters(replay: Replay, taken: Mapping[str, bool | None]) -> bool:
+    """Return whether an accepted replay has never left its initial state, which every spec allows.
+
+    `taken` is the result of `actions_taken`. TLC is asked only if no action in it has a primed variable. The result is
+    false for a spec without a next-state relation, and if TLC cannot decide.
+    """
+    source = replay.driver.source
+    own = own_specification(source, replay.driver.config)
+    actions = [each for relation in _relations(replay) for each in named_actions(source, relation)]
+    steps = source.behind(*(each.closed for each in actions if taken.get(each.name)))
+    if not actions or own is None or any(each.operator == ex.PRIME for each in steps):
+        return False
+    return _noted(replay, own, {"changes": _changes(replay)})["changes"] is False
+
+
+def action_names(replay: Replay) -> set[str]:
+    """Return the names of the actions of the spec's next-state relation."""
+    return {each.name for relation in _relations(replay) for each in named_actions(replay.driver.source, relation)}
+
+
+def _changes(replay: Replay) -> Expression:
+    return ex.built_in(ex.NOT, ex.built_in(ex.UNCHANGED, replay.driver.source.named("TraceVariables")))
 
 
 def _relations(replay: Replay) -> Iterator[Expression]:
@@ -120,8 +145,7 @@ def _with_changes(
     replay: Replay, tests: Mapping[str, Expression], actions: Iterable[Disjunct]
 ) -> dict[str, Expression]:
     """Return the tests, extended so that a step also counts for an action if it changes the state in that way."""
-    changes = ex.built_in(ex.NOT, ex.built_in(ex.UNCHANGED, replay.driver.source.named("TraceVariables")))
-    extended = dict(tests)
+    changes, extended = _changes(replay), dict(tests)
     for action in actions:
         extended[action.name] = ex.any_of([extended.get(action.name, ex.FALSE), ex.all_of([changes, action.closed])])
     return extended

@@ -142,7 +142,7 @@ def driver_of(manifest: Manifest) -> Driver:
     spec, texts = manifest.spec, module_texts(manifest.search_path)
     values = model_assignments(manifest.model_values) if manifest.has_values else ""
     if spec is None:
-        config = f"{manifest.trace_config.read_text(encoding='utf-8')}\n{values}"
+        config = f"{tlc_config.read(manifest.trace_config)}\n{values}"
         source = _parse(manifest, texts)
         checks = obligations.of_trace_module(manifest, source, config)
         return Driver(texts[manifest.trace_module], config, source, checks)
@@ -169,7 +169,7 @@ def driver_of(manifest: Manifest) -> Driver:
     module = "\n".join(lines)
     step = "TraceSearch" if manifest.is_depth_first else "TraceNext"
     config = f"INIT TraceInit\nNEXT {step}\n{values}{assignments}"
-    config += "".join(f"INVARIANT {name}\n" for name in spec.invariants)
+    config += "".join(f"INVARIANT {name}\n" for name in due.invariants)
     config += "".join(f"PROPERTY {name}\n" for name in due.properties)
     return Driver(module, config, _parse(manifest, texts | {GENERATED_MODULE: module}), due.checks)
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.scope import Detail, SpecScope
+from checker.text import read_text
 from checker.tla import expression as ex
 from checker.tla import temporal, tlc_config
 from checker.tla.actions import calls, free_actions
@@ -51,6 +52,7 @@ class Obligations:
         conditions: The side conditions that TLC evaluates instead of `next` (checker/tla/implication.py), by the kind
             of event and the number of its step, from 1. Those that always hold are left out.
         subscript: The `vars` of `[Next]_vars`, or None for all variables.
+        invariants: The names of the state predicates that must hold in every state.
         properties: The conjuncts of each PROPERTY by name. The list is empty if the spec already defines the property.
         checks: The summary for the verdict of what is and is not checked.
     """
@@ -59,6 +61,7 @@ class Obligations:
     next: str | None
     conditions: dict[tuple[str, int], str]
     subscript: str | None
+    invariants: tuple[str, ...]
     properties: dict[str, list[str]]
     checks: SpecScope
 
@@ -66,7 +69,7 @@ class Obligations:
 def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formulas) -> Obligations:
     """Return the initial predicate, next-state relation and properties to check for a manifest with a [spec] section.
 
-    Raises CannotCheck if the manifest names an undefined property, or a specification that has no Init and Next.
+    Raises CannotCheck if the manifest names an undefined formula, or a specification that has no Init and Next.
     """
     whole = temporal.specification(source, formulas.specification)
     init, printer = whole.init, source.printer.binding([EVENT])
@@ -79,7 +82,7 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
     checked, not_checked = [_ACTIONS], {}
     if any(manifest.kinds[kind].transition.snapshot for kind in spec.initial):
         not_checked["Init"] = "a snapshot gives the initial state"
-    elif any(each.operator in spec.constants for each in init):
+    elif any(_is_replaced(spec, source, each) for each in init):
         not_checked["Init"] = _REPLACED
     elif init and _normalized(init) <= _normalized(formulas.init or init):
         checked += sorted(set(map(source.text, init)))
@@ -87,13 +90,15 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
         not_checked["Init"] = "spec.init replaces it" if init else _NOT_FOUND
     if whole.next is None:
         not_checked["Next"] = _NOT_FOUND
-    elif whole.next.operator in spec.constants:
+    elif _is_replaced(spec, source, whole.next):
         not_checked["Next"] = _REPLACED
     elif spec.check_next or conditions is not None:
         checked.append(source.text(whole.next))
     else:
         not_checked["Next"] = "spec.check_next is false"
     properties: dict[str, list[str]] = {}
+    copied = [*(() if spec.init else init), *filter(None, [whole.next]), *(conditions or {}).values()]
+    copied += (part.formula for part in whole.other if part.is_safety)
     if safety := [part for part in whole.other if part.is_safety]:
         properties[_OTHER_CONJUNCTS] = [printer.text(part.formula) for part in safety]
         checked += (_quoted(source, part, _SPECIFICATION) for part in safety)
@@ -103,28 +108,38 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
                 _NOT_FAIRNESS if part.kind == "liveness" else _UNRECOGNISED
             )
     is_covered = not not_checked and not _altered(source, whole, spec.constants)
+    _require_definitions(manifest, spec, source)
+    invariants, named = list(spec.invariants), list[str]()
     checked += spec.invariants
     for name in spec.properties:
-        if name not in source.levels:
-            raise CannotCheck(f"{manifest.path}: spec.properties: {spec.module} has no definition of {name!r}")
-        parts = temporal.parts(source, source.named(name))
-        if temporal.is_safety(source, name):
+        written = temporal.parts(source, source.named(name))
+        parts = _in_every_state(source, written, init)
+        if parts != written and source.levels[name] <= ex.Level.STATE:
+            invariants.append(name)
+        elif parts == written and temporal.is_safety(source, name):
             properties[name] = []
         elif conjuncts := [printer.text(part.formula) for part in parts if part.is_safety]:
             properties[_SAFETY_OF + name] = conjuncts
+            copied += (part.formula for part in parts if part.is_safety)
         covered, omitted = _scope_of_property(source, name, parts)
         checked += covered
+        named += covered if name not in invariants else ()
         not_checked |= omitted
+    _require_replaceable(manifest, spec, source, copied)
+    not_checked |= dict.fromkeys(spec.unchecked, "spec.unchecked names it")
     not_checked["deadlock"] = Detail(_NEEDS_MODEL)  # no trace can show one
     for name in spec.constants:
         if name not in source.constants:
             not_checked[f"the definition of {name}"] = _REPLACED
-    checks = SpecScope(manifest.name, tuple(checked), not_checked, is_covered, is_ours=manifest.is_ours)
+    checks = SpecScope(
+        manifest.name, tuple(checked), not_checked, is_covered, invariants=tuple(invariants), properties=tuple(named)
+    )
     return Obligations(
         init=first,
         next=printer.text(whole.next) if whole.next and spec.check_next else None,
         conditions={step: printer.text(each) for step, each in (conditions or {}).items() if each != ex.TRUE},
         subscript=printer.operand(whole.subscript) if whole.subscript else None,
+        invariants=tuple(invariants),
         properties=properties,
         checks=checks,
     )
@@ -134,23 +149,34 @@ def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScop
     """Return the summary of which parts of a spec a hand-written trace module does and does not check.
 
     `config` is the text of the module's TLC configuration. Init and Next count as checked if they are parts of a
-    PROPERTY, or if they follow from the manifest's `refines`.
+    PROPERTY, or if they follow from the manifest's `refines`. Raises CannotCheck if a PROPERTY is a state predicate.
     """
-    properties = tlc_config.names(config, "PROPERTY")
+    invariants, properties = tlc_config.names(config, "INVARIANT"), tlc_config.names(config, "PROPERTY")
+    init = temporal.specification(source, source.named("Spec")).init if properties else ()
+    for name in (name for name in properties if source.levels.get(name) == ex.Level.STATE):
+        if not _is_initial(source, source.named(name), init):
+            raise CannotCheck(
+                f"{manifest.trace_config}: the PROPERTY {name} is a state predicate, which TLC would check only in the "
+                "first state; list it under INVARIANT"
+            )
     safety = [name for name in properties if temporal.is_safety(source, name)]
     if manifest.refines:
         gaps = {_refined(each, source, config): _gap(manifest, each, source, config) for each in manifest.refines}
     else:
         missing = f"{manifest.trace_config.name} has no PROPERTY Spec"
+        if "Spec" not in source.levels:
+            missing = f"define Spec, and add PROPERTY Spec to {manifest.trace_config.name}"
         gaps = {name: "" if is_part else missing for name, is_part in _parts_of_spec(source, safety).items()}
         altered = _altered(source, temporal.specification(source, source.named("Spec")), tlc_config.assignments(config))
         gaps |= {f"the definition of {name}": f"replaced in {manifest.trace_config.name}" for name in sorted(altered)}
     shown = (name for name, gap in gaps.items() if not gap)
-    checked = (_ACTIONS, *shown, *tlc_config.names(config, "INVARIANT"), *safety)
+    checked = (_ACTIONS, *shown, *invariants, *safety)
     not_checked = {name: gap for name, gap in gaps.items() if gap}
     not_checked |= {name: _NEEDS_MODEL for name in properties if name not in safety}
     not_checked["deadlock"] = Detail(_NEEDS_MODEL)
-    return SpecScope(manifest.name, checked, not_checked, not any(gaps.values()), is_ours=manifest.is_ours)
+    return SpecScope(
+        manifest.name, checked, not_checked, not any(gaps.values()), invariants=invariants, properties=tuple(safety)
+    )
 
 
 def replaced_definitions(source: Source, config: str) -> dict[str, str]:
@@ -164,6 +190,61 @@ def replaced_definitions(source: Source, config: str) -> dict[str, str]:
 def title(name: str) -> str:
     """Return the name to show to the user for a PROPERTY, whose name in the configuration may have been generated."""
     return _SPECIFICATION if name == _OTHER_CONJUNCTS else name.removeprefix(_SAFETY_OF)
+
+
+def _require_definitions(manifest: Manifest, spec: Spec, source: Source) -> None:
+    for key, names in {"spec.invariants": spec.invariants, "spec.properties": spec.properties}.items():
+        for name in (name for name in names if name not in source.levels):
+            config = manifest.spec_config
+            advice = f"; if it is from {config}, correct that file or list it in spec.unchecked" if config else ""
+            raise CannotCheck(f"{manifest.path}: {key}: {spec.module} has no definition of {name!r}{advice}")
+
+
+def _in_every_state(source: Source, parts: Sequence[temporal.Part], init: Sequence[Expression]) -> list[temporal.Part]:
+    """Return the conjuncts of a property, with `[]P` in place of each state predicate `P`.
+
+    A state predicate stays an initial predicate if it is the spec's own, or if the property has a conjunct `[][A]_v`,
+    and so is a specification itself.
+    """
+    if any(part.kind == "action" for part in parts):
+        return list(parts)
+    return [
+        temporal.Part("invariant", ex.built_in("[]", part.formula), is_rewritten=True)
+        if part.kind == "initial"
+        and part.formula.level == ex.Level.STATE
+        and not _is_initial(source, part.formula, init)
+        else part
+        for part in parts
+    ]
+
+
+def _is_initial(source: Source, formula: Expression, init: Sequence[Expression]) -> bool:
+    """Return whether a state predicate is a conjunct of the initial predicate, or another name for one."""
+    return not _normalized(init).isdisjoint(_normalized([formula, source.expanded(formula) or formula]))
+
+
+def _require_replaceable(manifest: Manifest, spec: Spec, source: Source, copied: Iterable[Expression]) -> None:
+    """Raise CannotCheck if a formula that is copied out of an instance names a definition that the manifest replaces.
+
+    Within the instance, TLC uses the replacement of `Name`. In a copy, which says `I!Name`, TLC would use the original,
+    unless the replacement is for `Module!Name`.
+    """
+    members = source.definitions.keys() & {name for each in copied for name in each.names(ex.Kind.DEFINITION)}
+    for member in sorted(name for name in members if "!" in name):
+        name, module = ex.spelling(member), source.definitions[member].module
+        is_same = name in source.definitions and source.definitions[name].module == module
+        if is_same and name in spec.constants and f"{module}!{name}" not in spec.constants:
+            raise CannotCheck(
+                f"{manifest.path}: spec.constants replaces {name}, but TLC would not apply that to {member}; give "
+                f'"{module}!{name}" the same value'
+            )
+
+
+def _is_replaced(spec: Spec, source: Source, formula: Expression) -> bool:
+    """Return whether a formula applies a definition that `spec.constants` replaces, perhaps within its module."""
+    definition = source.definitions.get(formula.operator)
+    qualified = f"{definition.module}!{ex.spelling(definition.name)}" if definition else ""
+    return formula.operator in spec.constants or qualified in spec.constants
 
 
 def _altered(source: Source, whole: temporal.Specification, replaced: Iterable[str]) -> set[str]:
@@ -221,7 +302,7 @@ def _refined(refinement: Refinement, source: Source, config: str) -> str:
 def _gap_of_model(manifest: Manifest, refinement: Refinement, source: Source, config: str) -> str:
     """Return why the model of a refinement does not fit it, or "" if it does. The model is read, but not run."""
     path = manifest.path.parent / refinement.model
-    model = path.read_text(encoding="utf-8") if path.is_file() else ""
+    model = read_text(path) if path.is_file() else ""
     if refinement.specification not in tlc_config.names(model, "PROPERTY"):
         return f"there is no such model with PROPERTY {refinement.specification}"
     if not _replaced_in(refinement.specification, source, config).items() <= tlc_config.assignments(model).items():

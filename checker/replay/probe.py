@@ -18,7 +18,7 @@ from checker.replay.driver import IN_NEXT, STEP
 from checker.replay.evaluate import EVENT, Evaluated, Explanation, is_event
 from checker.replay.replay import Replay
 from checker.tla import expression as ex
-from checker.tla import tla_source
+from checker.tla import tla_source, tlc_config
 from checker.tla.expression import Bound, Expression, Kind
 from checker.tla.printer import Printer, call_text
 from checker.tla.tla_value import Function, Value, parse
@@ -95,7 +95,7 @@ def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Expl
     """
     if not explanations:
         return []
-    replaced = frozenset(re.findall(r"(\w+)\s*<-", replay.driver.config))
+    replaced = frozenset(tlc_config.replacements(replay.driver.config))
     # A thorough copy evaluates arguments and comparisons that the action itself would skip, which may have no value.
     for is_thorough in (True, False):
         copy = InstrumentedCopy(source, replaced, is_thorough=is_thorough)

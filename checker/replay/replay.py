@@ -302,13 +302,15 @@ class Replay:
         if not step or not mismatch(outcome.error) or _stopping_event(outcome)[0]:
             return outcome
         self._write_beside(batch, WATCHER, f"{WATCHER} == {_PRINT_AT} /\\ {step}", "")
-        config = re.sub(rf"\bNEXT\s+{step}", f"NEXT {WATCHER}", self.driver.config)
+        config = f"{tlc_config.without(self.driver.config, 'NEXT')}NEXT {WATCHER}\n"
         (batch.folder / f"{WATCHER}.cfg").write_text(config, encoding="utf-8")
         return replace(outcome, printed=self._run(batch, WATCHER).printed)
 
     def _interpret(self, replayed: Replayed, batch: Batch, outcome: tlc.TlcResult) -> None:
         reached = _reached(outcome)
         replayed.releases.add(outcome.release)
+        # The replay tests steps against UNCHANGED on purpose, and TLC warns whenever such a test fails.
+        replayed.notes += (each for each in outcome.warnings if "UNCHANGED" not in each and each not in replayed.notes)
         if self._refuse_stopping_event(replayed, batch, outcome):
             batch.is_stopped = True
             return

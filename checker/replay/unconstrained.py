@@ -23,6 +23,8 @@ from checker.tla.expression import Expression, Kind
 from checker.tla.tla_source import Source
 from checker.trace.load import COMMON_FIELDS, Traces
 from checker.trace.manifest import EventKind, Manifest
+from checker.trace.mapping import lookup
+from checker.trace.omissions import resembles
 
 EventField = tuple[str, str]
 """A pair of an event kind and one of its fields. The field is a name, or a path such as `message.term`."""
@@ -58,6 +60,10 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
             uncertain.add((kind, name))
         elif name not in _observed(manifest, manifest.kinds[kind]):
             unread.add((kind, name))
+    if manifest.spec and manifest.log and manifest.log.node and len(replay.traces.nodes) > 1:
+        nodes = {(kind, "node") for kind in manifest.kinds if replay.traces.of_kinds([kind])}
+        unread |= {each for each in nodes if not _is_mentioned(manifest, source, manifest.kinds[each[0]], "node")}
+        declared |= nodes
     ineffective, untested = _vary(replay, uncertain) if manifest.vary_fields and is_accepted else (set(), set())
     compared = _compared_variables(manifest, source, declared - unread - ineffective)
     return Unconstrained(
@@ -66,6 +72,52 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
         untested_fields=_names(untested, declared | undeclared),
         variables=tuple(name for name in replay.driver.variables if name not in compared),
     )
+
+
+def idle_fields(manifest: Manifest, source: Source) -> tuple[str, ...]:
+    """Return the fields that a manifest with [spec] declares, but never uses. They are named as in `Unconstrained`.
+
+    A field that every kind of event has needs to be used by only one of them.
+    """
+    assert manifest.spec is not None
+    kinds = manifest.kinds.values()
+    declared = {(kind.name, name) for kind in kinds for name in kind.fields}
+    used = set(_compared_with_causes(manifest)) | {
+        (kind.name, name)
+        for kind in kinds
+        for name in kind.fields
+        if name in (*manifest.spec.observe, *kind.branches) or _is_mentioned(manifest, source, kind, name)
+    }
+    shared = {name for _, name in used if all(name in kind.fields for kind in kinds)}
+    return _names({each for each in declared - used if each[1] not in shared}, declared)
+
+
+def tautologies(manifest: Manifest, source: Source) -> set[str]:
+    """Return the fields that `spec.observe` compares with themselves, and with no variable of the spec."""
+    return {
+        name
+        for kind in manifest.kinds.values()
+        for left, right in _equations(source.definitions[kind.replay].body)
+        for name in _fields_in(manifest, left) & _fields_in(manifest, right) & _observed(manifest, kind).keys()
+        if left.operator == ex.SELECT and is_event(left.operands[0]) and not source.variables_behind(right)
+    }
+
+
+def renamed_fields(manifest: Manifest, traces: Traces) -> set[tuple[str, str]]:
+    """Return the path of each optional observed field that some records have under a similar path, with that path.
+
+    An unread path counts only if no record has both.
+    """
+    instead, beside = set[tuple[str, str]](), set[tuple[str, str]]()
+    for kind in manifest.kinds.values():
+        sources = {name: kind.sources[name] for name in _observed(manifest, kind)}
+        paths = [each.path or name for name, each in sources.items() if not each.rare and each.is_omissible]
+        known = set(_known_paths(manifest, kind))
+        for record in map(traces.record, traces.of_kinds([kind.name]) if paths else ()):
+            others = list(_other_paths(record, known))
+            for path in paths if others else ():
+                (instead if lookup(record, path) is UNSET else beside).update((path, other) for other in others)
+    return {(path, other) for path, other in instead - beside if path not in traces.absent and resembles(path, other)}
 
 
 def _vary(replay: Replay, fields: Collection[EventField]) -> tuple[set[EventField], set[EventField]]:

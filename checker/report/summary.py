@@ -74,14 +74,16 @@ def as_text(
     rows = {
         **_run_rows(verdict, run or RunFile()),
         **(_history_rows(history) if history else {}),
+        "read": "\n".join(verdict.inputs.lines()),
         "checked": "\n".join(checked(verdict)),
+        **verdict.scope.formulas(),
         "findings": "\n".join(map(str, list(verdict.findings)[:LISTED_MAX])),
         "known": "\n".join(map(known_line, verdict.known)),
         "limits": "\n".join(limits(verdict)),
         "report": str(report or ""),
     }
     summary = [summary_line(label, text, columns) for label, text in rows.items() if text]
-    last = verdict.scope.qualified(f"{heading(verdict)}: {conclusion(verdict)}")
+    last = f"{heading(verdict)}: {conclusion(verdict)}"
     paragraphs = [
         "\n".join(_verbose_lines(verdict, history)) if is_verbose else "",
         *(_anomalies(check, history.faults if history else ()) for check in verdict.checks),
@@ -121,7 +123,7 @@ def as_junit(verdict: Verdict) -> bytes:
     """Return a verdict as JUnit XML, with one test case for each check.
 
     A refused check is a failure, and an unchecked one is an error. Either is marked as skipped instead if the check is
-    not required. A provisional verdict has one more test case, which is skipped with the warning.
+    not required.
     """
     name = printable(verdict.about.get("application", "") if verdict.coverage else verdict.run) or "checker"
     suite = ElementTree.Element("testsuite", name=name, time=str(verdict.stages.get("total", 0.0)))
@@ -137,10 +139,8 @@ def as_junit(verdict: Verdict) -> bytes:
             tag = "skipped" if not check.is_required else "failure" if check.status == "refused" else "error"
             text = _anomalies(check, ()) or "\n".join(check.reasons)
             ElementTree.SubElement(case, tag, message=printable(result(check))).text = printable(text)
-    if verdict.scope.provisional:
-        case = ElementTree.SubElement(suite, "testcase", classname=name, name="current TLC")
-        ElementTree.SubElement(case, "skipped", message=verdict.scope.provisional)
-    lines = [*([coverage.summary()] if coverage else []), *verdict.scope.lines()]
+    lines = [*([coverage.summary()] if coverage else []), *verdict.inputs.lines()]
+    lines += [*map(": ".join, verdict.scope.formulas().items()), *verdict.scope.lines()]
     ElementTree.SubElement(suite, "system-out").text = printable("\n".join(lines))
     for attribute, tag in {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}.items():
         suite.set(attribute, str(len(list(suite.iter(tag)))))
@@ -317,7 +317,7 @@ def _verbose_lines(verdict: Verdict, history: History | None) -> Iterator[str]:
 
 def _fault_lines(faults: Sequence[Fault]) -> Iterator[str]:
     for fault in faults:
-        during = "" if fault.overlapping is None else f", during {fault.overlapping:,} operations"
+        during = "" if fault.overlapping is None else f", during {counted(fault.overlapping, 'operation')}"
         detail = shorten(fault.detail, DETAIL_CHARACTERS_MAX, placeholder=" …")
         yield f"fault: {fault}, {interval(fault.start_us, fault.end_us, digits=1)}{during}: {detail}".removesuffix(": ")
 

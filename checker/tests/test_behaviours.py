@@ -19,7 +19,7 @@ from checker.cli.main import app
 from checker.errors import CannotCheck
 from checker.testing import CoverageWarning, assert_follows
 
-pytestmark = [pytest.mark.gate, pytest.mark.filterwarnings("ignore::checker.testing.ProvisionalWarning")]
+pytestmark = pytest.mark.gate
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples/behaviours"

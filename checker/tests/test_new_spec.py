@@ -151,7 +151,7 @@ def test_a_value_that_is_chosen_outside_a_set_becomes_a_model_value(tmp_path: Pa
     ("lines", "wrong"),
     [
         (
-            [line("a", "raise", 1), line("a", "send", args=["a", "b"]), line("b", "got", 1), line("b", "raise", 2)],
+            [line("a", "raise", 1), line("a", "send", args=["a", "b"]), line("b", "receive", 1), line("b", "raise", 2)],
             line("a", "raise", 3),
         ),
         ([{"op": "Send"}, {"op": "Receive"}], {"op": "Receive"}),
@@ -165,6 +165,13 @@ def test_a_proposed_manifest_accepts_its_log_until_a_wrong_line(tmp_path: Path, 
     verdict = json.loads(CliRunner().invoke(app, [*verify, "--json"]).stdout)
     [trace] = (check for check in verdict["checks"] if check["name"] == "trace")
     assert ([each["event"]["line"] for each in trace["anomalies"]], trace["reasons"]) == ([len(lines) + 1], [])
+
+
+@pytest.mark.deep
+def test_a_proposed_manifest_gives_no_verdict_on_a_name_that_matches_no_action(tmp_path: Path) -> None:
+    log = write_log(tmp_path, [line("a", "raise", 1), line("a", "got", 1)])
+    result = CliRunner().invoke(app, new_spec(SPEC, tmp_path / "out", "--log", str(log)))
+    assert result.exit_code == 2 and "matches this 'got'" in result.output
 
 
 def test_a_constant_that_is_given_its_own_name_is_a_model_value() -> None:
@@ -197,6 +204,7 @@ def test_constants_come_from_the_options_the_configuration_or_their_use(tmp_path
     ],
 )
 def test_a_mistake_is_reported_and_nothing_is_written(tmp_path: Path, arguments: list[str], expected: str) -> None:
-    result = CliRunner().invoke(app, ["new-spec", "--out", str(tmp_path), *arguments])
+    out = [] if "--out" in arguments else ["--out", str(tmp_path)]
+    result = CliRunner().invoke(app, ["new-spec", *out, *arguments])
     assert result.exit_code == 2 and expected in result.output
     assert not list(tmp_path.iterdir())

@@ -81,5 +81,5 @@ def test_traces_select_the_shipped_manifest_that_replays_their_events(run: Path,
     Path("spec/unrelated.toml").touch()
     (run / "n1.1.ndjson").write_text('{"event":"Start","schema":1,"nodes":["n1"]}\n')
     assert manifest_of(run) == Path("spec/unrelated.toml")
-    (run / "n1.1.ndjson").write_text(f'{{"event":"Start","schema":2,"cluster_id":"c"}}\n{{"event":"{event}"}}\n')
+    (run / "n1.1.ndjson").write_text(f'{{"event":"Start","schema":3,"cluster_id":"c"}}\n{{"event":"{event}"}}\n')
     assert manifest_of(run) == spec_file(f"spec/{spec}/manifest.toml")

@@ -3,17 +3,16 @@
 from pathlib import Path
 
 import msgspec
-import pytest
 from msgspec.structs import replace
 
 from checker.operations import Fault, History
-from checker.report import as_text, write_reports
+from checker.report import as_text
 from checker.run_file import RunFile
-from checker.scope import PROVISIONAL, Defect, Detail, Release, Scope, SpecScope
+from checker.scope import Defect, Detail, Release, Scope, SpecScope
 from checker.verdict import HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict
 
-OUTDATED = Release("2.15", (Defect(971, "a race", "upgrade", "a patch"),))
-OURS, FOREIGN = SpecScope("lock", (), {}, True, is_ours=True), SpecScope("door", (), {}, True)
+OUTDATED = Release("2.15", (Defect(971, "a race", "a patch"),))
+OURS = SpecScope("lock", (), {}, True)
 PASSED = Verdict(
     checks=[Check(TRACE, observations=7), Check(HISTORY, model="mutex"), Check(RUN)],
     replay=ReplayDetails(spec="lock and door", traces=1, distinct_states=8, expected_states=8, canary=True),
@@ -57,18 +56,3 @@ def test_limits_are_always_shown_and_details_on_request_also_after_reading_the_j
 def test_a_broken_promise_that_is_not_required_is_a_limit() -> None:
     verdict = PASSED.extended(Check("listing", [Anomaly("stale", "a key is missing")], is_required=False))
     assert "do not count for the verdict: listing." in as_text(verdict)
-
-
-@pytest.mark.parametrize("anomalies", [[], [Anomaly("stale", "a read went back")]])
-@pytest.mark.parametrize(
-    ("release", "spec", "is_provisional"),
-    [(OUTDATED, FOREIGN, True), (OUTDATED, OURS, False), (Release("3"), FOREIGN, False)],
-)
-def test_every_report_says_provisional_exactly_if_an_outdated_tlc_checked_a_foreign_spec(
-    release: Release, spec: SpecScope, is_provisional: bool, anomalies: list[Anomaly], tmp_path: Path
-) -> None:
-    verdict = Verdict(checks=[Check(TRACE, anomalies)], scope=Scope([release], [OURS, spec]))
-    write_reports(verdict, tmp_path)
-    texts = [as_text(verdict).splitlines()[-1], *(file.read_text() for file in tmp_path.iterdir())]
-    assert [PROVISIONAL in text for text in texts] == [is_provisional] * 4
-    assert verdict.scope.exit_code(verdict.exit_code, is_strict=True) == (2 if is_provisional else len(anomalies))

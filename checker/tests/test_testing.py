@@ -1,9 +1,11 @@
 """The fixtures of the pytest plug-in, in a test suite of someone else's, with the manual's examples."""
 
+import asyncio
 import re
 import shlex
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -111,3 +113,34 @@ def test_the_recorder_treats_exceptions_as_unknown_outcomes_and_copies_results()
 def test_a_value_that_json_would_change_is_refused(value: object) -> None:
     with pytest.raises(TypeError), HistoryRecorder().call("write", value):
         pass
+
+
+@pytest.mark.parametrize("is_caught", [False, True])
+@pytest.mark.parametrize("runner", ["thread", "task"])
+def test_a_client_that_an_uncaught_exception_ends_fails_the_check(runner: str, is_caught: bool) -> None:
+    recorder = HistoryRecorder()
+
+    def client() -> None:
+        with recorder.call("write", 1):
+            pass
+        with recorder.call("read") as call:
+            call.result = 1
+        with recorder.call("write", 2):
+            raise ValueError
+
+    async def in_task() -> None:
+        client()
+
+    async def run_task() -> asyncio.Task[None]:
+        await asyncio.wait([task := asyncio.create_task(in_task())])
+        return task
+
+    with ThreadPoolExecutor(1) as pool:
+        future = pool.submit(client) if runner == "thread" else asyncio.run(run_task())
+    if is_caught:
+        with pytest.raises(ValueError):
+            future.result()
+        assert assert_history(recorder.history, "register").status == "accepted"
+    else:
+        with pytest.raises(AssertionError, match=r"ValueError\(\) in #3 ended the client"):
+            assert_history(recorder.history, "register")

@@ -271,7 +271,7 @@ def test_the_command_gives_the_verdict_in_its_exit_code_in_files_and_in_words(lo
     written = json.loads((out / "verdict.json").read_text())
     assert written["status"] == "refused" and written["checks"][0]["anomalies"][0]["event"]["id"] == event
     suite = ElementTree.fromstring(junit.read_text())
-    assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("3", "1", "0")
+    assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("2", "1", "0")
     assert event in str(suite.find("testcase[@name='trace']/failure").text)  # type: ignore[union-attr]
     assert not (lock.path / "verdict.json").exists()
 
@@ -351,6 +351,7 @@ def test_a_further_spec_of_the_same_log_is_replayed(tmp_path: Path) -> None:
         f'name = "ring"\nalso = ["crack.toml"]\n{common}event.Ring.action = "UNCHANGED x"'
     )
     (log := tmp_path / "bell.ndjson").write_text('{"event": "Ring"}\n')
-    assert not verify(log, Options(ring)).reasons
+    [reason] = verify(log, Options(ring)).reasons
+    assert "crack.toml is in `also`, but would replay nothing" in reason
     log.write_text('{"event": "Ring"}\n{"event": "Crack"}\n')
     assert [each.action for each in verify(log, Options(ring)).refused_events] == ["Crack"]

@@ -1,12 +1,19 @@
-"""Lists the actions of a next-state relation, and the ways in which the relation calls its operators."""
+"""Lists the actions of a next-state relation, and the ways in which the relation calls its operators.
 
+Such parts are copied into generated modules. `Replacements` says whether a copy means the same as the original.
+"""
+
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from checker.tla import expression as ex
+from checker.tla import tlc_config
 from checker.tla.expression import Bound, Expression, Kind
+from checker.tla.libraries import without_comments
 from checker.tla.tla_source import Source
 
 Context = tuple[Bound | Expression, ...]
@@ -146,3 +153,48 @@ def _calls(source: Source, formula: Expression, context: Context) -> Iterator[Di
                 yield Disjunct(formula.name, context, formula)
             if expanded := source.expanded(formula):
                 yield from _calls(source, expanded, context)
+
+
+@dataclass(frozen=True)
+class Replacements:
+    """The definitions that a TLC configuration replaces in the module `root`, as far as they prevent copying.
+
+    With `Start <- Other`, TLC also replaces `Start` in the body of `I!Init`. In a copy of that body, the name is
+    `I!Start`, which TLC does not replace. With an unnamed INSTANCE, it is the other way round.
+    """
+
+    source: Source
+    root: str
+    config: str
+
+    def misapplied_in(self, formula: Expression) -> str | None:
+        """Return a replaced name that a copy of a formula would give another meaning, or None if the copy is exact."""
+        calls = (each for each in formula.walk() if each.kind == Kind.DEFINITION and self._is_misapplied(each))
+        return next((ex.spelling(each.name) for each in calls), None)
+
+    def _is_misapplied(self, call: Expression) -> bool:
+        definitions, word = self.source.definitions, ex.spelling(call.name)
+        if not self._names & {call.name, word} or call.name not in definitions or call.span is None:
+            return False
+        module = definitions[call.name].module
+        if call.name == word:
+            return module not in self._extended and call.span.module not in self._extended
+        written = self.source.quoted(call.span) if call.span.module in self._extended else ""
+        if re.split(r"\W", written)[0] == re.split(r"\W", call.name)[0]:  # the author wrote the instance's name
+            return False
+        return call.name in self._names or (word in definitions and definitions[word].module == module)
+
+    @cached_property
+    def _names(self) -> set[str]:
+        """TLC applies `Name <- [Module]Other` under every name of the definition, so such entries are left out."""
+        return {each.name for each in tlc_config.constants(self.config) if not each.module}
+
+    @cached_property
+    def _extended(self) -> set[str]:
+        """The root, and the modules that it extends at any depth. SANY's tree does not tell them from instances."""
+        found, waiting = set[str](), {self.root}
+        while waiting:
+            found.add(name := waiting.pop())
+            listed = re.findall(r"\bEXTENDS\s+(\w+(?:\s*,\s*\w+)*)", without_comments(self.source.texts[name]))
+            waiting |= (self.source.texts.keys() & re.findall(r"\w+", " ".join(listed))) - found
+        return found

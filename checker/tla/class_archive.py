@@ -13,7 +13,7 @@ from typing import Final
 
 import xxhash
 
-from checker.tla.java_locale import java_environment
+from checker.tla.java_isolation import isolation_options, java_environment
 
 TIMEOUT_S: Final = 120.0
 _QUIET: Final = "-Xlog:disable"  # a warning about an outdated archive would pass for something that the spec printed
@@ -51,7 +51,7 @@ def _make(java: Path, class_path: str, archive: Path) -> None:
         (folder / "Sample.tla").write_text(_SAMPLE, encoding="utf-8")
         (folder / "Sample.cfg").write_text("SPECIFICATION Spec\nCONSTRAINT Short\n", encoding="utf-8")
         for step in (
-            ("-XX:DumpLoadedClassList=classes", f"-Djava.io.tmpdir={folder}", "tlc2.TLC", "-tool", "Sample"),
+            ("-XX:DumpLoadedClassList=classes", *isolation_options(folder), "tlc2.TLC", "-tool", "Sample"),
             ("-Xshare:dump", "-XX:SharedClassListFile=classes", "-XX:SharedArchiveFile=archive"),
         ):
             command = [str(java), _QUIET, "-Xmx256m", "-cp", class_path, *step]

@@ -1,6 +1,7 @@
 """Runs TLC on the machines of a Dask cluster: the generated modules are sent as text, and TLC's outcome comes back.
 
-Each worker has its own TLC and Java: what `checker tlc status` shows there.
+Each worker has its own TLC and Java: what `checker tlc status` shows there. If a lock file applies to the command, a
+worker with other jars refuses the work.
 """
 
 import tempfile
@@ -9,7 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from checker.dask_cluster import DaskCluster, RemoteCall
-from checker.tla import tlc
+from checker.errors import CannotCheck
+from checker.tla import installation, tlc
 from checker.tla.libraries import module_texts
 
 SENT: Final = (".tla", ".cfg")
@@ -30,7 +32,8 @@ class ClusterTlc:
         Raises CannotCheck if the cluster fails, or if the worker cannot start TLC.
         """
         modules = {f"{name}.tla": text for name, text in module_texts(libraries).items()}
-        arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s, self._is_depth_first)
+        locked = installation.locked_checksums()
+        arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s, self._is_depth_first, locked)
         return self._cluster.call(RemoteCall(f"a partition of the trace ({module.stem})", replay_texts, arguments))
 
     def depth_first(self) -> "ClusterTlc":
@@ -41,7 +44,13 @@ class ClusterTlc:
 
 
 def replay_texts(
-    name: str, beside: Texts, libraries: Texts, heap_mb: int, timeout_s: float | None, is_depth_first: bool
+    name: str,
+    beside: Texts,
+    libraries: Texts,
+    heap_mb: int,
+    timeout_s: float | None,
+    is_depth_first: bool,
+    locked: tuple[str, str] | None,
 ) -> tlc.TlcResult:
     """Write TLA+ files to a scratch directory on a Dask worker, run the worker's TLC, and return its result.
 
@@ -49,11 +58,17 @@ def replay_texts(
         name: The file name of the trace module to run.
         beside: The contents of that module and of the other files in its folder, by file name.
         libraries: The contents of the library modules, by file name.
+        locked: The checksums of the jars that the command's lock file names, or None if it has no lock file.
 
     Raises:
-        CannotCheck: The worker cannot find or start TLC.
+        CannotCheck: The worker cannot find or start TLC, or its TLC is not the locked one.
     """
     tool = tlc.locate().depth_first() if is_depth_first else tlc.locate()
+    if locked and tuple(locked) != installation.checksums_of(tool.jar, tool.community):
+        raise CannotCheck(
+            f"a worker's TLC, {tool.jar}, is not the one that {installation.LOCK_FILE} names; copy the two locked jars "
+            f"into a folder of each worker, and name tla2tools.jar in its ${tlc.JAR_VARIABLE}"
+        )
     with tempfile.TemporaryDirectory(prefix="checker-") as scratch:
         folders = Path(scratch) / "beside", Path(scratch) / "libraries"
         for folder, texts in zip(folders, (beside, libraries), strict=True):

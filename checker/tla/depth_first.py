@@ -1,6 +1,7 @@
 """Makes TLC search depth first, by an option in current releases and by a patch in older ones.
 
 A trace that leaves choices open needs only one path to its end. A breadth-first search visits all the others first.
+In an old release, TLC's unused queue in memory becomes a stack, and takes the place of its queue on disk.
 """
 
 import tempfile
@@ -8,14 +9,17 @@ import zipfile
 from pathlib import Path
 from typing import Final
 
+import xxhash
+
 from checker.errors import CannotCheck
-from checker.tla import tlc_patch
+from checker.tla.defects.class_file import Classes, Unfit
 from checker.tla.features import REMEDY
 from checker.tla.user_cache import process_cache, user_cache
 
 _OWN_STACK: Final = "tlc2/tool/queue/StateDeque.class"
 USE_OWN_STACK: Final = "-Dtlc2.tool.queue.IStateQueue=StateDeque"
-_PATCHES: Final = {tlc_patch.MEMORY_QUEUE: tlc_patch.as_stack, tlc_patch.MODEL_CHECKER: tlc_patch.with_memory_queue}
+_MEMORY_QUEUE: Final = "tlc2/tool/queue/MemStateQueue"
+_DISK_QUEUE: Final = "tlc2/tool/queue/DiskStateQueue"
 
 
 def stack_patch(file: Path, digest: str, earlier: Path | None) -> Path | None:
@@ -36,16 +40,26 @@ def stack_patch(file: Path, digest: str, earlier: Path | None) -> Path | None:
 
 
 def _patch(jar: zipfile.ZipFile, digest: str, earlier: Path | None, folder: Path) -> Path:
-    if zipfile.is_zipfile(patch := folder / f"depth-first-{digest}.jar"):
+    corrections = earlier.read_bytes() if earlier else b""
+    if zipfile.is_zipfile(patch := folder / f"depth-first-{digest}-{xxhash.xxh3_64_hexdigest(corrections)}.jar"):
         return patch
+    try:
+        _use_stack(classes := Classes(jar))
+    except Unfit as error:
+        raise CannotCheck(f"{jar.filename}: this TLC cannot search depth first; {REMEDY}") from error
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder) as scratch:  # another process may do the same meanwhile
-        (draft := Path(scratch, patch.name)).write_bytes(earlier.read_bytes() if earlier else b"")
-        with zipfile.ZipFile(draft, "a") as archive:
-            for name, change in _PATCHES.items():
-                original = jar.read(file) if (file := f"{name}.class") in jar.namelist() else b""
-                if (changed := change(original)) == original:
-                    raise CannotCheck(f"{jar.filename}: this TLC cannot search depth first; {REMEDY}")
-                archive.writestr(file, changed)
+        (draft := Path(scratch, patch.name)).write_bytes(corrections)
+        classes.add_to(draft)
         draft.replace(patch)
     return patch
+
+
+def _use_stack(classes: Classes) -> None:
+    """Let MemStateQueue dequeue `states[len - 1]`, the newest state. Its caller decrements `len`."""
+    states, length = f"getfield {_MEMORY_QUEUE}.states:[Ltlc2/tool/TLCState;", f"getfield {_MEMORY_QUEUE}.len:J"
+    newest = f"aload_0, {states}, aload_0, {length}, l2i, iconst_1, isub, aaload, areturn"
+    classes[_MEMORY_QUEUE].wrap("dequeueInner:()Ltlc2/tool/TLCState;", newest)
+    checker, constructor = classes["tlc2/tool/ModelChecker"], "<init>:(Ljava/lang/String;)V"
+    checker.replace(f"new {_DISK_QUEUE}", f"new {_MEMORY_QUEUE}")
+    checker.replace(f"invokespecial {_DISK_QUEUE}.{constructor}", f"invokespecial {_MEMORY_QUEUE}.{constructor}")

@@ -58,15 +58,16 @@ class Features:
     def adapted(self, config: str, name: str) -> str:
         """Return the text of a configuration without CHECK_DEADLOCK, and without ALIAS if this TLC does not know it.
 
-        `name` is the configuration's file name, for the error message. Raises CannotCheck if the configuration has
-        another keyword that this TLC lacks, because dropping that keyword would weaken the check.
+        `name` is the configuration's file name, for the error message. Raises CannotCheck if TLC would not read all
+        of the configuration, or lacks another of its keywords, because dropping that keyword would weaken the check.
         """
+        tlc_config.validate(config, name)
         used = {keyword for keyword, _ in tlc_config.sections(config)}
         unknown = used.intersection(self.missing_keywords)
         if needed := sorted(unknown - TRANSLATED.keys()):
             raise CannotCheck(f"{name} has {' and '.join(needed)}, which this TLC does not know; {REMEDY}")
         dropped = unknown | (used & {"CHECK_DEADLOCK"})
-        return tlc_config.without_settings(config, dropped) if dropped else config
+        return tlc_config.without(config, *dropped) if dropped else config
 
     def explained(self, error: str, *, has_community: bool) -> str:
         """Return an error message of TLC or SANY, with advice if the cause may be a missing module or an old release.

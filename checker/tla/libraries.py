@@ -1,19 +1,28 @@
 """Reads TLA+ modules from a search path of folders and jars. The first entry that has a module provides it."""
 
+import codecs
 import re
 import zipfile
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
 from checker.resources import package_directory
+from checker.text import read_text
 
 COMMUNITY: Final = package_directory("checker") / "community"
 """The folder with our substitutes for the most used operators of the TLA+ Community Modules. It is searched last."""
 _IMPORTS: Final = re.compile(r"\b(?:EXTENDS|INSTANCE)\s+(\w+(?:\s*,\s*\w+)*)")
 _IN_CODE: Final = re.compile(r'\(\*|\\\*.*|(?P<string>"(?:[^"\\\n]|\\.)*")')
 _IN_COMMENT: Final = re.compile(r"\(\*|\*\)")
+
+
+class _Unreadable(str):
+    """The reason why a module cannot be read, in the place of its text. It matters only if a spec needs the module."""
+
+    __slots__ = ()
 
 
 def module_texts(search_path: Iterable[Path]) -> dict[str, str]:
@@ -24,9 +33,8 @@ def module_texts(search_path: Iterable[Path]) -> dict[str, str]:
     texts: dict[str, str] = {}
     for library in search_path:
         try:
-            for name, content in _files(library).items():
-                texts.setdefault(name, content.decode(errors="replace"))
-        except (OSError, zipfile.BadZipFile) as error:
+            texts = _texts(library) | texts
+        except (OSError, UnicodeDecodeError, zipfile.BadZipFile) as error:
             raise CannotCheck(f"{library}: cannot be read ({error}); a library is a folder or a jar") from error
     return texts
 
@@ -39,16 +47,27 @@ def write_modules(texts: Mapping[str, str], folder: Path) -> Path:
     return folder
 
 
+def has_foreign_encoding(folder: Path) -> bool:
+    """Return whether a folder has a module in UTF-16. TLC reads only UTF-8, and needs a copy of such a module."""
+    for path in filter(Path.is_file, folder.glob("*.tla")):
+        with suppress(OSError), path.open("rb", buffering=0) as file:
+            if file.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
+                return True
+    return False
+
+
 def dependencies(texts: Mapping[str, str], module: str) -> dict[str, str]:
     """Return the entries of `texts` for a TLA+ module and for all that it extends or instantiates, at any depth.
 
     `texts` maps the names of modules to their source. The search is textual, so the result may include unneeded
-    modules.
+    modules. Raises CannotCheck if one of them could not be read.
     """
     found: dict[str, str] = {}
     waiting = {module} & texts.keys()
     while waiting:
         name = waiting.pop()
+        if isinstance(texts[name], _Unreadable):
+            raise CannotCheck(texts[name])
         found[name] = texts[name]
         code = without_comments(texts[name][max(texts[name].find("----"), 0) :])  # prose may precede a module
         waiting |= (texts.keys() & re.findall(r"\w+", " ".join(_IMPORTS.findall(code)))) - found.keys()
@@ -73,8 +92,15 @@ def _blanks(text: str) -> str:
     return "\n".join(" " * len(line) for line in text.split("\n"))
 
 
-def _files(library: Path) -> dict[str, bytes]:
+def _texts(library: Path) -> dict[str, str]:
     if library.is_dir():
-        return {path.stem: path.read_bytes() for path in library.glob("*.tla")}
+        return {path.stem: _text(path) for path in library.glob("*.tla")}
     with zipfile.ZipFile(library) as jar:
-        return {Path(name).stem: jar.read(name) for name in jar.namelist() if name.endswith(".tla")}
+        return {Path(name).stem: jar.read(name).decode() for name in jar.namelist() if name.endswith(".tla")}
+
+
+def _text(file: Path) -> str:
+    try:
+        return read_text(file)
+    except CannotCheck as error:
+        return _Unreadable(error)

@@ -11,8 +11,8 @@ TLC expects a new JVM for each run, and has static state. That state was listed 
 
 - The table of interned strings. It records where each name is defined, and decides the order of strings, and thus the
   result of CHOOSE. `_StaticState` restores the table before each run.
-- Options, the current checker and the current spec. `_StaticState` restores them too. Thread-local values are new,
-  because each run has its own thread.
+- Options, the current checker, the current spec, and the warnings that TLC has printed and would not repeat.
+  `_StaticState` restores them too. Thread-local values are new, because each run has its own thread.
 - State that TLC itself initialises in each run: SANY's configuration and context, the model values, and the polynomial
   for fingerprints.
 """
@@ -60,6 +60,7 @@ STATEFUL_CLASSES: Final = (
     "tlc2.module.TLC",
     "tlc2.tool.TLCState",
     "tlc2.tool.TLCStateMut",
+    "tlc2.tool.liveness.LiveWorker",
     "util.UniqueString",
 )
 """The Java classes whose static variables hold the state of a TLC run, and must be restored before the next run."""
@@ -81,12 +82,18 @@ class _StaticState:
         (self._slots_field,) = (field for field, _ in variables if field.getName() == "table")
         self._slots = self._slots_field.get(self._table)
         self._strings = [string for string in self._slots if string is not None]
+        printer = JClass("tlc2.output.MP", initialize=True).class_
+        instance, self._warnings = printer.getDeclaredField("instance"), printer.getDeclaredField("warningHistory")
+        instance.setAccessible(True)
+        self._warnings.setAccessible(True)
+        self._printer = instance.get(None)
 
     def restore(self) -> None:
         """Reset TLC's static variables and its table of interned strings to the snapshot."""
         for field, owner, value in self._values:
             field.set(owner, value)
         self._slots_field.set(self._table, self._slots.clone())
+        self._warnings.set(self._printer, JClass("util.Set")())
         for string in self._strings:
             string.setLoc(-1)  # the name is neither a variable nor a definition
 

@@ -20,13 +20,14 @@ import xxhash
 from defusedxml import ElementTree
 
 from checker.errors import CannotCheck
-from checker.tla.java_locale import java_environment
+from checker.tla.java_isolation import java_environment
 from checker.tla.libraries import write_modules
 from checker.tla.sany_xml import Module, read_module
 from checker.tla.user_cache import user_cache
 
 TIMEOUT_S: Final = 300.0
 _CACHE_FORMAT: Final = 4  # raise it when `Module` or the conversion changes
+_MODULES: Final = msgspec.msgpack.Decoder(Module)  # msgspec may crash if two threads resolve a type at once
 _RECURSION_LIMIT: Final = 10_000  # a chain like `a @@ b @@ ...` is a tree that is as deep as the chain is long
 _NOISE: Final = re.compile(r"Parsing file|Semantic processing|Linting of|\*{6} SANY|\s*at [\w.$/]+\(|\s*$")
 
@@ -64,7 +65,7 @@ class Parser:
         key = xxhash.xxh3_128_hexdigest(msgspec.json.encode([self.jar_digest, root, sorted(texts.items())]))
         cached = user_cache() / f"sany-{_CACHE_FORMAT}" / f"{key}.msgpack"
         with suppress(OSError, msgspec.DecodeError):
-            return msgspec.msgpack.decode(cached.read_bytes(), type=Module)
+            return _MODULES.decode(cached.read_bytes())
         module = read_module(self._export(texts, root), root)
         with suppress(OSError):  # without a cache, it is only slower
             cached.parent.mkdir(parents=True, exist_ok=True)
@@ -86,7 +87,7 @@ class Parser:
                 env=java_environment(),
                 capture_output=True,
                 encoding="utf-8",
-                errors="replace",
+                errors="backslashreplace",
                 timeout=TIMEOUT_S,
             )
         except (OSError, subprocess.TimeoutExpired) as error:

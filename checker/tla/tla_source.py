@@ -135,7 +135,7 @@ class Source:
         lines = self._lines[span.module]
 
         def offset(line: int, units: int) -> int:  # SANY's columns count UTF-16 code units
-            before = lines[line - 1].encode("utf-16-le")[: 2 * units].decode("utf-16-le", "replace")
+            before = lines[line - 1].encode("utf-16-le")[: 2 * units].decode("utf-16-le", "surrogatepass")
             return sum(map(len, lines[: line - 1])) + line - 1 + len(before)
 
         return slice(offset(span.line, span.column - 1), offset(span.last_line, span.last_column))

@@ -25,6 +25,7 @@ import xxhash
 
 from checker.errors import CannotCheck
 from checker.scope import Release
+from checker.text import read_text
 from checker.tla import (
     class_archive,
     features,
@@ -34,12 +35,13 @@ from checker.tla import (
     temporal,
     tla_source,
     tlc_config,
-    tlc_defects,
 )
+from checker.tla.defects import probe
+from checker.tla.defects.catalogue import LIVENESS_RACE
 from checker.tla.depth_first import USE_OWN_STACK, stack_patch
-from checker.tla.features import Features
-from checker.tla.java_locale import java_environment
-from checker.tla.libraries import COMMUNITY, module_texts, write_modules
+from checker.tla.features import REMEDY, Features
+from checker.tla.java_isolation import isolation_options, java_environment
+from checker.tla.libraries import COMMUNITY, has_foreign_encoding, module_texts, write_modules
 from checker.tla.resident import ResidentTlc
 from checker.tla.user_cache import user_cache
 
@@ -50,10 +52,14 @@ KILL_WAIT_S = 10.0
 PROBE_TIMEOUT_S = 120.0
 DEADLOCK: Final = "deadlock"
 TEMPORAL: Final = "temporal properties"
-UNKNOWN_RELEASE: Final = Release("unknown", (tlc_defects.LIVENESS_RACE,))
+UNKNOWN_RELEASE: Final = Release("unknown", (LIVENESS_RACE,))
 SHORT_STATES_MAX = 100_000
+WARNINGS_MAX: Final = 5
+_EVENTUALITIES: Final = ("<>", "~>", "$WF", "$SF")
 # With the higher threshold, Java does not compile what runs only at the start.
 _SHORT_RUN: Final = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:CompileThresholdScaling=5")
+# This is TLC's default. The alternative, which $JAVA_TOOL_OPTIONS could select, loses states (tlaplus issue 1112).
+_FINGERPRINT_SET: Final = "-Dtlc2.tool.fp.FPSet.impl=tlc2.tool.fp.MSBDiskFPSet"
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,6 +202,8 @@ class TlcResult:
         collision: TLC's estimate of the probability that two states had the same fingerprint.
         behaviour: The text of each state of the counterexample.
         log: TLC's own messages. For a state of a counterexample, the log has only the step that led to it.
+        warnings: A note for each of TLC's first few warnings about the spec.
+        has_liveness: Whether TLC has used its algorithm for liveness.
     """
 
     exit_code: int
@@ -209,6 +217,8 @@ class TlcResult:
     behaviour: list[str] = field(default_factory=list)
     timed_out: bool = False
     log: list[str] = field(default_factory=list)
+    warnings: tuple[str, ...] = ()
+    has_liveness: bool = False
     release: Release = UNKNOWN_RELEASE
 
     @property
@@ -240,6 +250,7 @@ def locate(jar: Path | None = None) -> Tool:
     if named := jar or os.environ.get(JAR_VARIABLE):
         found = Path(named).resolve()
         community = next(filter(Path.is_file, map(found.with_name, COMMUNITY_JARS)), None) if found.name else None
+        installation.require_locked(found, community)
         return _examined(
             Tool(_java(), found, community=community), f"--tlc-jar {jar}" if jar else f"${JAR_VARIABLE}={named}"
         )
@@ -259,7 +270,7 @@ def _examined(tool: Tool, where: str) -> Tool:
     # A jar that the user names gets no archive: its folder is not ours to write in.
     is_named = tool.origin == "named"
     cache_dir = user_cache() if is_named else tool.jar.parent / "__pycache__"
-    release, patch = tlc_defects.examine(tool.jar, tool.digest, cache_dir, partial(_probe, tool))
+    release, patch = probe.examine(tool.jar, tool.digest, cache_dir, partial(_probe, tool))
     tool = replace(tool, release=release, patch=patch)
     return tool if is_named else replace(tool, java_options=class_archive.java_options(tool.java, tool.jars))
 
@@ -342,47 +353,45 @@ def run(
         check_deadlock: Whether a deadlock is a violation. This overrides the configuration's CHECK_DEADLOCK.
 
     Raises:
-        CannotCheck: A file is missing, the configuration needs a newer TLC, or Java cannot start.
+        CannotCheck: A file is missing, the configuration needs a newer TLC, this TLC has a defect that could not be
+            corrected, or Java cannot start.
     """
+    for defect in tool.release.open_defects:
+        raise CannotCheck(
+            f"{tool.jar}: with this TLC, {defect.effect} (tlaplus issue {defect.issue}), and the checker cannot "
+            f"correct that; {REMEDY}"
+        )
     for path in (module, config):
         if not path.is_file():
             raise CannotCheck(f"{path}: no such file")
     began = time.monotonic()
-    settings = config.read_text(encoding="utf-8", errors="replace")
+    settings = read_text(config)
     adapted = tool.features.adapted(settings, config.name)
-    if workers > 1 and tlc_defects.LIVENESS_RACE in tool.release.defects and tlc_config.names(settings, "PROPERTY"):
+    if workers > 1 and LIVENESS_RACE in tool.release.defects and tlc_config.names(settings, "PROPERTY"):
         workers = 1 if has_liveness(tool, module, settings, libraries) else workers
     if not check_deadlock:
         tool = replace(tool, options=("-deadlock", *tool.options))
     with tempfile.TemporaryDirectory(prefix="tlc-") as scratch:
-        if adapted != settings:
-            config = Path(scratch) / config.name
-            config.write_text(adapted, encoding="utf-8")
-        arguments, ended = _arguments(tool, module, config, workers, walks, Path(scratch)), None
+        root, search_path = _readable(module, libraries, Path(scratch, "copies"))
+        (config := Path(scratch, config.name)).write_text(adapted, encoding="utf-8")
+        arguments, ended = _arguments(tool, root, config, workers, walks, Path(scratch)), None
         if tool.resident and is_short and heap_mb <= resident.HEAP_MB and not _library_jars(tool, libraries):
-            ended = tool.resident.run(arguments, [module.parent, *libraries, COMMUNITY], timeout_s)
+            ended = tool.resident.run(arguments, [root.parent, *search_path, COMMUNITY], timeout_s)
         if ended is None:
             shutil.rmtree(Path(scratch, "states"), ignore_errors=True)  # a resident TLC that failed may have left some
-            java = _java_command(tool, heap_mb, is_short, libraries, Path(scratch))
-            ended = _execute([*java, *arguments], module.parent, timeout_s)
+            java = _java_command(tool, heap_mb, is_short, search_path, Path(scratch))
+            ended = _execute([*java, *arguments], root.parent, timeout_s)
     output, exit_code, timed_out = ended
     seconds = time.monotonic() - began
     outcome = replace(parse(output, exit_code, seconds), release=tool.release)
-    if not timed_out:
-        return replace(outcome, error=tool.explained(outcome.error)) if outcome.error else outcome
-    return TlcResult(
-        exit_code=exit_code,
-        distinct=outcome.distinct,
-        generated=outcome.generated,
-        seconds=seconds,
-        violated=None,
-        printed=outcome.printed,
-        error=f"TLC was stopped after {timeout_s:g} s, its time limit, with {outcome.distinct} distinct states found",
-        collision=None,
-        timed_out=True,
-        log=outcome.log,
-        release=tool.release,
-    )
+    if timed_out:
+        error = f"TLC was stopped after {timeout_s:g} s, its time limit, with {outcome.distinct} distinct states found"
+        return replace(outcome, violated=None, error=error, collision=None, behaviour=[], timed_out=True)
+    if outcome.error:
+        return replace(outcome, error=tool.explained(outcome.error))
+    if outcome.has_liveness and (doubt := _doubt_about_liveness(tool, module, settings, libraries, outcome.violated)):
+        return replace(outcome, violated=None, error=f"{config.name}: {doubt}", behaviour=[])
+    return outcome
 
 
 def has_liveness(tool: Tool, module: Path, config: str, libraries: Sequence[Path]) -> bool:
@@ -391,10 +400,49 @@ def has_liveness(tool: Tool, module: Path, config: str, libraries: Sequence[Path
     The result is also true if the module cannot be parsed.
     """
     try:
-        source = tla_source.read(tool.parser, [module.parent, *filter(Path.exists, libraries)], module.stem)
+        source = _source(tool, module, libraries)
     except sany.SpecError:  # TLC will report it
         return True
     return not all(temporal.is_safety(source, name) for name in tlc_config.names(config, "PROPERTY"))
+
+
+def _doubt_about_liveness(
+    tool: Tool, module: Path, config: str, libraries: Sequence[Path], violated: str | None
+) -> str | None:
+    """Return why TLC's result on liveness may be wrong under this configuration, or None if it can be trusted.
+
+    See "Specifying Systems", 14.3.4 and 14.3.5.
+    """
+    if violated in (None, TEMPORAL) and tlc_config.names(config, "SYMMETRY"):
+        return "with SYMMETRY, TLC can miss or invent a violation of liveness; check liveness in a model without it"
+    constraints = [*tlc_config.names(config, "CONSTRAINT"), *tlc_config.names(config, "ACTION_CONSTRAINT")]
+    if violated or not constraints:
+        return None
+    source = _source(tool, module, libraries)
+    names = [*tlc_config.names(config, "SPECIFICATION"), *tlc_config.names(config, "PROPERTY")]
+    for each in source.behind(*map(source.named, [*names, *tlc_config.replacements(config).values()])):
+        if each.operator in _EVENTUALITIES and each.span:
+            return (
+                f"TLC found no violation, but the constraint {constraints[0]} can cut off every behaviour that "
+                f"line {each.span.line} of {each.span.module} needs ({source.text(each)[:80]}), and any property of "
+                "liveness then passes; bound the model by guards in its actions, or check liveness in a separate model"
+            )
+    return None
+
+
+def _source(tool: Tool, module: Path, libraries: Sequence[Path]) -> tla_source.Source:
+    return tla_source.read(tool.parser, [module.parent, *filter(Path.exists, libraries)], module.stem)
+
+
+def _readable(module: Path, libraries: Sequence[Path], copies: Path) -> tuple[Path, Sequence[Path]]:
+    """Return the module and the libraries to give to TLC, as copies in UTF-8 if TLC cannot read the originals."""
+    if not any(map(has_foreign_encoding, filter(Path.is_dir, (module.parent, *libraries)))):
+        return module, libraries
+    write_modules(module_texts([module.parent, *libraries]), copies)
+    for other in module.parent.iterdir():  # the spec may read files beside it
+        if other.suffix != ".tla":
+            (copies / other.name).symlink_to(other.resolve())
+    return copies / module.name, [copies, *libraries]
 
 
 def _library_jars(tool: Tool, libraries: Sequence[Path]) -> list[Path]:
@@ -415,8 +463,8 @@ def _java_command(tool: Tool, heap_mb: int, is_short: bool, libraries: Sequence[
         *tool.java_options,
         f"-Xmx{heap_mb}m",
         "-Xss64m",  # recursive operators, such as folds over a long log
-        # TLC unpacks the standard modules here under fixed names and deletes them, so two TLCs must not share it.
-        f"-Djava.io.tmpdir={scratch}",
+        *isolation_options(scratch),
+        _FINGERPRINT_SET,
         f"-DTLA-Library={os.pathsep.join(str(path.resolve()) for path in libraries)}",
         "-cp",
         os.pathsep.join(map(str, [*tool.jars, *linked])),
@@ -427,7 +475,6 @@ def _java_command(tool: Tool, heap_mb: int, is_short: bool, libraries: Sequence[
 def _arguments(tool: Tool, module: Path, config: Path, workers: int, walks: Walks | None, scratch: Path) -> list[str]:
     return [
         "-tool",
-        "-nowarning",
         *tool.features.options,
         *tool.options,
         *(walks.options if walks else ()),
@@ -452,7 +499,7 @@ def _execute(command: list[str], directory: Path, timeout_s: float | None) -> tu
             stderr=subprocess.STDOUT,
             text=True,
             encoding="utf-8",
-            errors="replace",
+            errors="backslashreplace",
         )
     except OSError as error:
         raise CannotCheck(f"Java cannot be started: {command[0]}: {error.strerror}") from error
@@ -493,11 +540,14 @@ _FALSE_FORMULA = re.compile(r"(Assumption|Postcondition) .* is false|The first a
 _COLLISION = re.compile(r"calculated \(optimistic\):\s+val = (\S+)")
 _NOISE = ("Parsing file ", "Semantic processing of module ", "Linting of module ")
 
-_ERROR, _BUG, _STATE = 1, 2, 4  # severities
+_HINT = re.compile(r"\(Use the -nowarning option[^)]*\)")
+
+_ERROR, _BUG, _WARNING, _STATE = 1, 2, 3, 4  # severities
 _SANY_BEGINS, _SANY_ENDS, _STARTING = 2220, 2219, 2185
 _BEHAVIOUR_FOLLOWS, _COUNTER_EXAMPLE, _TEMPORAL, _DEADLOCK = 2121, 2264, 2116, 2114
 _INITIALLY_VIOLATED = (2107, 2108)
-_PROGRESS, _FINAL_COUNTS = 2200, 2199
+_PROGRESS, _FINAL_COUNTS, _LIVENESS_BEGINS = 2200, 2199, 2212
+_IRRELEVANT = (2400, 2401, 2402, 2403)  # warnings about the garbage collector, and about unused operators in Java
 
 
 def counts(text: str) -> tuple[int, int] | None:
@@ -509,6 +559,7 @@ def counts(text: str) -> tuple[int, int] | None:
 def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
     """Parse what TLC printed in `-tool` mode."""
     messages, printed, sany = _messages(output)
+    messages = [each for each in messages if each[0] not in _IRRELEVANT]
     distinct = generated = 0
     violated: str | None = None
     errors: list[str] = []
@@ -536,6 +587,8 @@ def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
     if not errors and violated is None and exit_code != 0:
         # There is not even a message: the JVM itself failed, and its output is where the spec's own prints would be.
         errors.append(f"TLC ended with exit code {exit_code}: " + ("; ".join(printed[-5:]) or "it printed nothing"))
+    warned = (_HINT.sub("", text) for _, severity, text in messages if severity == _WARNING)
+    warnings = (f"TLC warns: {tla_source.one_line(text)}" for text in warned)
     return TlcResult(
         exit_code=exit_code,
         distinct=distinct,
@@ -547,6 +600,8 @@ def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
         collision=collision,
         behaviour=behaviour,
         log=_log(messages),
+        warnings=tuple(dict.fromkeys(warnings))[:WARNINGS_MAX],
+        has_liveness=any(code == _LIVENESS_BEGINS for code, _, _ in messages),
     )
 
 

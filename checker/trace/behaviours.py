@@ -13,13 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
-from msgspec import UNSET
 
 from checker.errors import CannotCheck
 from checker.trace.load import EVERY_KEY, NO_KEY, Traces, load
 from checker.trace.logs import load_logs
 from checker.trace.manifest import Manifest
-from checker.trace.mapping import lookup
+from checker.trace.omissions import absent_fields
 from checker.trace.order import ordered
 from checker.trace.slots import slot_of
 
@@ -40,10 +39,11 @@ class Segment:
 def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -> Traces:
     """Load all events of a run from its trace files or, if the manifest has a [log] section, from its logs.
 
-    `more_dirs` has further folders with trace files. Raises CannotCheck if the files are missing or malformed.
+    `more_dirs` has further logs, or folders of them. Raises CannotCheck if the files are missing or malformed.
     """
-    traces = load(run, manifest, more_dirs) if manifest.log is None else load_logs(run, manifest)
-    traces.notes.extend(_never_logged(traces, manifest))
+    traces = (load if manifest.log is None else load_logs)(run, manifest, more_dirs)
+    traces.absent = absent_fields(traces, manifest)
+    traces.notes.extend(f"no event has the field {path!r}" for path in traces.absent)
     return traces
 
 
@@ -105,22 +105,6 @@ def _initial_first(traces: Traces, kinds: tuple[str, ...], behaviour: "array[int
     if steps and not initial:
         raise CannotCheck(f"{traces.place(steps[0])}: no node begins with {' or '.join(kinds)}; see spec.initial")
     return initial + steps
-
-
-def _never_logged(traces: Traces, manifest: Manifest) -> Iterator[str]:
-    """Yield a note for each optional or defaulted field that no event has.
-
-    Without the note, a misspelt path in the manifest would silently switch off the check of such a field.
-    """
-    paths = {
-        kind: {each.path or name for name, each in sources.items() if each.optional or each.default is not None}
-        for kind, sources in traces.mapped.items()
-    }
-    found: dict[str, bool] = {}
-    for index in range(len(traces) if any(paths.values()) else 0):
-        for path in paths.get(traces.kind_of(index), ()):
-            found[path] = found.get(path) or lookup(traces.record(index), path) is not UNSET
-    yield from (f"no event has the field {path!r}" for path in sorted(found) if not found[path])
 
 
 def by_key(traces: Traces, order: Iterable[int]) -> list["array[int]"]:

@@ -12,6 +12,7 @@ import mmap
 import re
 from array import array
 from bisect import bisect_right
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,9 +21,11 @@ from typing import Any, Final, Protocol, TypeVar, cast
 import msgspec
 
 from checker.errors import CannotCheck, Incompatible
+from checker.text import LINE_CHARS_MAX
 from checker.trace.manifest import Manifest
 from checker.trace.mapping import FLAG, Field, extract
 from checker.trace.states import State
+from checker.untrusted import read_json
 
 NO_KEY: Final = -1
 EVERY_KEY: Final = -2
@@ -105,6 +108,9 @@ class Traces:
         mapped: The kinds of events whose fields need the manifest's paths or defaults to be read.
         states: The state in which each key resumes, by the key's number, if the run is checked in pieces (`piece.py`).
         earlier: The indices of each key's events from earlier pieces. They may be causes, but are not replayed again.
+        writers: The nodes that have records in each file that was read. Not set for a piece, nor are the following.
+        ignored: The number of lines that are not events of the spec, by their name.
+        absent: The name of each optional or defaulted field that no event has, by its path.
     """
 
     is_piece = False
@@ -124,6 +130,9 @@ class Traces:
         self.with_params |= {name for name, everywhere in self.everywhere.items() if everywhere.replaces_params}
         self.keys: list[str] = []
         self.notes: list[str] = []
+        self.writers: dict[Path, set[str]] = {}
+        self.ignored: Mapping[str, int] = {}
+        self.absent: dict[str, str] = {}
         self.states: dict[int, State] = {}
         self.earlier: dict[int, array[int]] = {}
         self.source = array("H")  # the number of its file
@@ -243,6 +252,9 @@ def load(run_dir: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -> T
         traces.files.append(file)
         reader.read(file)
     _resolve(traces, pending)
+    traces.writers = {file.path: {file.node} for file in found}
+    kinds, skipped = traces.kind.tobytes(), manifest.ignored - {manifest.stop, manifest.start and manifest.start.event}
+    traces.ignored = {name: count for name in sorted(skipped) if (count := kinds.count(traces.kinds.index(name)))}
     return traces
 
 
@@ -321,10 +333,7 @@ def _nodes(run_dir: Path, manifest: Manifest, files: Sequence[TraceFile]) -> lis
     nodes = {file.node for file in files}
     description = run_dir / "run.json"
     if description.is_file():
-        try:
-            nodes.update(msgspec.json.decode(description.read_bytes(), type=_RunNodes).nodes)
-        except msgspec.DecodeError as error:
-            raise CannotCheck(f"{description}: {error}") from error
+        nodes.update(read_json(description, _RunNodes).nodes)
     if manifest.start is not None and manifest.start.nodes_field is not None:
         first = first_line(files[0].path)
         named = first.get(manifest.start.nodes_field)
@@ -339,7 +348,8 @@ class _RunNodes(msgspec.Struct):
 
 def require_version(manifest: Manifest, fields: Mapping[str, object], place: str) -> None:
     """Raise Incompatible unless the fields of a start event have the version of the format that a manifest is for."""
-    if (start := manifest.start) and (version := fields.get(start.version_field)) != start.version:
+    start = manifest.start
+    if start and (version := fields.get(start.version_field)) not in (start.version, *start.earlier):
         raise Incompatible(
             f"{place}: {start.version_field} is {version!r}, but {manifest.path} is for {start.version}; use the "
             "checker and the manifest that belong to these traces"
@@ -396,6 +406,8 @@ class _Reader:
             raise CannotCheck(f"{file.path}: is empty: a process writes its first line when it starts; was it copied?")
         with file.path.open("rb") as opened:
             file.content = mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ)
+        if file.content[:3].startswith((BOM_UTF8, BOM_UTF16_LE, BOM_UTF16_BE)):
+            raise CannotCheck(f"{file.path}: begins with a byte-order mark; write traces as UTF-8 without one")
         ends_with_newline = file.content[-1:] == b"\n"
         last = len(file.content)
         position = 0
@@ -403,6 +415,9 @@ class _Reader:
             end = file.content.rfind(b"\n", position, position + CHUNK_BYTES) + 1
             if end == 0:
                 end = file.content.find(b"\n", position) + 1 or last
+                if end - position > LINE_CHARS_MAX:
+                    place = f"{file.path}:{file.count + 1}"
+                    raise CannotCheck(f"{place}: the line is longer than the limit of {LINE_CHARS_MAX:,} bytes")
             lines = file.content[position:end].split(b"\n")
             if lines[-1] == b"":
                 lines.pop()
@@ -458,6 +473,8 @@ class _Reader:
                     pending.append(int(cause_seq))
             except (msgspec.DecodeError, KeyError, ValueError, OverflowError) as error:
                 raise self._error(file, seq, line, error) from error
+            except RecursionError:
+                raise CannotCheck(f"{file.path}:{seq}: is nested too deeply to be read") from None
             add_kind(kind)
             add_key(number)
             add_offset(position)

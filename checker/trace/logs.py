@@ -5,10 +5,11 @@ traces, logs are held in memory, and have no sequence numbers: only the spec can
 """
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
-from itertools import groupby
+from itertools import groupby, pairwise, product
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,15 +17,17 @@ import msgspec
 from msgspec import UNSET
 
 from checker.errors import CannotCheck
+from checker.operations import HISTORY_FILE
 from checker.tla.literals import INTEGER_MAX, from_text
-from checker.trace import otlp
+from checker.trace.clocks import Instant, read_clocks
 from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
+from checker.trace.log_files import first_records, log_files, records_of
 from checker.trace.manifest import EventKind, Manifest
 from checker.trace.mapping import Log, lookup, matches
-from checker.trace.order import Instant, are_vector_clocks, instant
-from checker.untrusted import is_truncated
+from checker.trace.selection import Selection
 
 ONLY_NODE: Final = "system"
+TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp")
 """The node name that all events get if a log does not say which node wrote them."""
 
 NODES_MAX: Final = 2**16 - 1
@@ -112,39 +115,42 @@ class _LogTraces(Traces):
         return replace(super().event(index), file=str(entry.path), line=entry.line)
 
 
-def load_logs(run: Path, manifest: Manifest) -> Traces:
+def load_logs(run: Path, manifest: Manifest, more: Sequence[Path] = ()) -> Traces:
     """Load the events from a log file, or from a directory of logs, as the manifest's [log] section describes them.
 
-    Raises CannotCheck if there is no log or, with the file and line, if a record is malformed or does not fit the
-    manifest.
+    `more` has further logs or directories of the same run.
+
+    Raises CannotCheck if there is no log, if nothing says in which order to read several logs, or, with the file and
+    line, if a record is malformed or does not fit the manifest.
     """
     log = manifest.log
     assert log is not None
     notes: list[str] = []
-    files = _files(run, log)
-    if manifest.order.by == "line" and len(files) > 1:
-        notes.append(f"{len(files)} logs are replayed one after another, by name; if they overlap in time, set [order]")
-    every = [entry for path in files for entry in _entries(path, log, notes)]
-    entries = [entry for entry in every if matches(entry.record, log.where)]
-    for entry in entries if log.tla else ():
-        entry.record = _with_tla_values(entry.record, "", log.tla, entry.place)
+    selection = Selection(manifest)
+    writers: dict[Path, set[str]] = {path: set() for path in log_files([run, *more], manifest)}
+    entries = [entry for path in writers for entry in _selected_entries(path, log, selection, notes)]
     _link(entries, log, notes)
-    entries = [entry for entry in entries if _classify(entry, manifest, log)]
-    clock = manifest.order.field
-    is_logical = clock is not None and are_vector_clocks((entry.record for entry in entries), clock)
-    if manifest.order.by == "field" or log.format == "otlp" or is_logical:
-        entries = _sorted(entries, clock or "start")
-    _join(entries, manifest, log, notes)
-    if others := len(every) - sum(entry.kind is not None for entry in entries):
-        notes.append(f"{others:,} of {len(every):,} records are ignored, filtered out, or parts of other events")
-    traces = _LogTraces(manifest, _for_each_key(entries, manifest.split_by) if manifest.split_by else entries)
+    entries = [entry for entry in entries if _classify(entry, log, selection, writers[entry.path])]
+    if unmatched := min(selection.unmatched_filters(), default=None):
+        raise CannotCheck(f"{manifest.path}: {unmatched}")
+    for each in (run, *more):
+        _require_no_other_log(each, log, selection, writers)
+    if manifest.has_default_order and manifest.order.by == "line" and len(writers) == 1:
+        _require_merged([each for each in entries if each.kind])
+    entries = _in_order(entries, manifest, log)
+    _join(entries, manifest, selection, notes)
+    entries = _for_each_key(entries, manifest.split_by) if manifest.split_by else entries
+    if manifest.order.by == "line" and len(writers) > 1:
+        _require_one_file_a_key(entries, manifest.split_by)
+    traces = _LogTraces(manifest, entries)
+    traces.writers, traces.ignored = writers, selection.ignored
     traces.notes.extend(notes)
     return traces
 
 
 def read_records(path: Path) -> list[dict[str, Any]]:
     """Return the records of an NDJSON log. Raises CannotCheck if the file is unreadable or malformed."""
-    return [entry.record for entry in _entries(path, Log(), [])]
+    return [record for _, record in records_of(path, "ndjson", [])]
 
 
 def kind_of(record: dict[str, Any], manifest: Manifest, place: str) -> EventKind | None:
@@ -157,33 +163,20 @@ def kind_of(record: dict[str, Any], manifest: Manifest, place: str) -> EventKind
     if not matches(record, log.where):
         return None
     record = _with_tla_values(record, "", log.tla, place) if log.tla else record
-    return _selected(record, _name(record, log), manifest)
+    selection = Selection(manifest)
+    return selection.kind(record, selection.name(record))
 
 
-def _files(run: Path, log: Log) -> list[Path]:
-    files = [run] if run.is_file() else sorted(path for path in run.glob(log.files) if path.is_file())
-    if not files:
-        raise CannotCheck(f"{run}: is neither a log nor a directory with files {log.files}; see log.files")
-    return files
-
-
-def _entries(path: Path, log: Log, notes: list[str]) -> Iterator[_Entry]:
-    try:
-        lines = path.read_bytes().split(b"\n")
-    except OSError as error:
-        raise CannotCheck(f"{path}: cannot be read ({error.strerror})") from error
-    for number, line in enumerate(lines, start=1):
-        if not line.strip():
+def _selected_entries(path: Path, log: Log, selection: Selection, notes: list[str]) -> Iterator[_Entry]:
+    """Yield the records of a file that `log.where` selects."""
+    for line, record in records_of(path, log.format, notes):
+        if not log.where or matches(record, log.where):
+            yield _Entry(path, line, _with_tla_values(record, "", log.tla, f"{path}:{line}") if log.tla else record)
             continue
         try:
-            record = msgspec.json.decode(line, type=dict[str, Any])
-            yield from (
-                _Entry(path, number, each) for each in (otlp.spans(record) if log.format == "otlp" else [record])
-            )
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            if number < len(lines) or not is_truncated(line, error):
-                raise CannotCheck(f"{path}:{number}: is not {log.format} ({error}): {line[:80]!r}") from error
-            notes.append(f"{path}:{number}: the last line is truncated, as a killed process leaves it; left out")
+            selection.drop_filtered(record)
+        except ValueError as error:
+            raise CannotCheck(f"{path}:{line}: {error}") from error
 
 
 def _with_tla_values(value: object, path: str, patterns: Sequence[str], place: str) -> Any:
@@ -227,39 +220,101 @@ def _link(entries: Sequence[_Entry], log: Log, notes: list[str]) -> None:
         notes.append(f"{missing:,} parents or links of spans are not in the logs, and so order nothing")
 
 
-def _classify(entry: _Entry, manifest: Manifest, log: Log) -> bool:
-    """Set a record's kind and node. Return False for an ignored one that has no bearing on any other."""
-    kinds = manifest.kinds.values()
-    may_be_nameless = any("" in kind.selector.names for kind in kinds)
-    name = _name(entry.record, log) if may_be_nameless else str(entry.name_at(log.event or "event", "log.event"))
-    entry.kind = _selected(entry.record, name, manifest)
-    if entry.kind is None and not any(name in kind.selector.joins for kind in kinds):
-        if not any(fnmatchcase(name, pattern) for pattern in manifest.ignored):
-            raise CannotCheck(
-                f"{entry.place}: no event of {manifest.path} matches this {name!r}; add one, or ignore it"
-            )
+def _classify(entry: _Entry, log: Log, selection: Selection, writers: set[str]) -> bool:
+    """Set a record's kind and node, and add the node to `writers`.
+
+    Return False for an ignored record that has no bearing on any other.
+    """
+    name = selection.name(entry.record)
+    entry.kind = selection.kind(entry.record, name)
+    if entry.kind is None and name not in selection.joined:
+        try:
+            selection.drop_unselected(entry.record, name)
+        except ValueError as error:
+            raise CannotCheck(f"{entry.place}: {error}") from error
         if not entry.causes and not (log.id and lookup(entry.record, log.id) is not UNSET):
+            if isinstance(node := lookup(entry.record, log.node) if log.node else ONLY_NODE, str | int):
+                writers.add(str(node))
             return False
     if log.node:
         entry.node = entry.name_at(log.node, "log.node")
+    writers.add(str(entry.node))
     return True
 
 
-def _selected(record: dict[str, Any], name: str, manifest: Manifest) -> EventKind | None:
-    kinds = manifest.kinds.values()
-    return next((kind for kind in kinds if name in kind.selector.names and matches(record, kind.selector.where)), None)
+def _require_no_other_log(run: Path, log: Log, selection: Selection, writers: Mapping[Path, set[str]]) -> None:
+    """Raise CannotCheck if a wildcard in `log.files` misses a file that begins with events of a further node."""
+    if not (log.node and run.is_dir() and any(wildcard in log.files for wildcard in "*?[")):
+        return
+    nodes = {str(UNSET)}.union(*writers.values())
+    for path in sorted({*run.glob("*"), *run.glob("*/*")} - writers.keys() - {run / HISTORY_FILE}):
+        for record in first_records(path, log.format):
+            name, node = selection.name(record), str(lookup(record, log.node))
+            if name and node not in nodes and matches(record, log.where) and selection.kind(record, name):
+                raise CannotCheck(
+                    f"{path}: has events of the node {node}, but log.files is {log.files!r}; correct the pattern, or "
+                    "move the file away if it is not from the same run"
+                )
 
 
-def _name(record: dict[str, Any], log: Log) -> str:
-    name = lookup(record, log.event or "event")
-    return "" if name is UNSET else str(name)
+def _require_merged(events: Sequence[_Entry]) -> None:
+    """Raise CannotCheck if a file has the nodes' logs one after another, although their times overlap."""
+    seams = [(before, after) for before, after in pairwise(events) if before.node != after.node]
+    if len(seams) >= len({each.node for each in events}):
+        return
+    for (before, after), path in product(seams, TIME_FIELDS):
+        with suppress(CannotCheck):  # the field is absent, or is no time
+            times = read_clocks([lookup(each.record, path) for each in (before, after)], ["", ""], str).instants
+            if times[0] > times[1]:
+                break
+    else:
+        return
+    raise CannotCheck(
+        f"{after.place}: the events of {after.node} follow all those of {before.node}, but {path!r} falls here; set "
+        f'order = {{ by = "field", field = "{path}" }}, or order = {{ by = "line" }} if the lines are in the true order'
+    )
 
 
-def _sorted(entries: Sequence[_Entry], path: str) -> list[_Entry]:
-    """Return the records sorted by the field at `path`. Among ties, causes come first, and then earlier lines."""
+def _in_order(entries: list[_Entry], manifest: Manifest, log: Log) -> list[_Entry]:
+    """Return the records so that those of each node are in that node's own order.
+
+    Raises CannotCheck if a node has several files, and no clock shows that they follow each other by name.
+    """
+    order, instants = manifest.order, list[Instant]()
+    is_sorted = order.by == "field" or log.format == "otlp"
+    if clock := order.field or ("start" if is_sorted else None):
+        values, nodes = [lookup(each.record, clock) for each in entries], [str(each.node) for each in entries]
+        instants, are_vectors = read_clocks(values, nodes, lambda index: entries[index].place)
+        if is_sorted or are_vectors:
+            return _sorted(entries, instants)
+    latest: dict[str | int, int] = {}
+    for index, entry in enumerate(entries if order.by != "line" else ()):
+        before = latest.get(entry.node, index)
+        if entries[before].path is not entry.path and not (instants and instants[before] <= instants[index]):
+            raise CannotCheck(
+                f"the node {entry.node} has events in {entries[before].path} and in {entry.path}, and their order is "
+                "not known; if the log was rotated, join its parts, oldest first, and otherwise correct log.node"
+            )
+        latest[entry.node] = index
+    return entries
+
+
+def _require_one_file_a_key(entries: Sequence[_Entry], split_by: str | None) -> None:
+    """Raise CannotCheck if the events of one key are in several files, whose lines have no common order."""
+    first: dict[str, Path] = {}
+    for entry in (each for each in entries if each.kind):
+        key = str(entry.name_at(split_by, "split_by")) if split_by else ONLY_KEY
+        if (other := first.setdefault(key, entry.path)) is not entry.path:
+            raise CannotCheck(
+                f"{other} and {entry.path} both have events, and nothing says in which order; set [order] to merge "
+                "the logs of several nodes, or join the parts of a rotated log, oldest first"
+            )
+
+
+def _sorted(entries: Sequence[_Entry], instants: Sequence[Instant]) -> list[_Entry]:
+    """Return the records sorted by their instants. Among ties, causes come first, and then earlier lines."""
     import networkx as nx  # slow to import
 
-    instants: list[Instant] = [instant(entry.record, path, entry.place) for entry in entries]
     numbers = {entry: number for number, entry in enumerate(entries)}
     graph: nx.DiGraph[int] = nx.DiGraph()
     graph.add_nodes_from(numbers.values())
@@ -271,7 +326,7 @@ def _sorted(entries: Sequence[_Entry], path: str) -> list[_Entry]:
         raise CannotCheck(f"{entries[nx.find_cycle(graph)[0][0]].place}: is among its own causes") from None
 
 
-def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[str]) -> None:
+def _join(entries: Sequence[_Entry], manifest: Manifest, selection: Selection, notes: list[str]) -> None:
     """Copy into each event the earlier records that its kind lists in `joins`, each under the record's name.
 
     Raises CannotCheck if such a record is missing.
@@ -285,7 +340,7 @@ def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[s
     waiting: dict[tuple[str, str | int], _Entry] = {}
     unused = 0
     for entry in entries:
-        if entry.kind is None and (name := _name(entry.record, log)) in join_by:
+        if entry.kind is None and (name := selection.name(entry.record)) in join_by:
             waiting[group(entry, name)] = entry
             unused += 1
         for name in entry.kind.selector.joins if entry.kind else ():
@@ -310,7 +365,7 @@ class _Part(msgspec.Struct):
             raise ValueError("an item needs either `key`, or `start` and perhaps `stop`")
 
 
-def _for_each_key(entries: Sequence[_Entry], split_by: str) -> Sequence[_Entry]:
+def _for_each_key(entries: list[_Entry], split_by: str) -> list[_Entry]:
     """Replace each event whose field `split_by` is a list with one event for each key that the list covers.
 
     A range covers those keys that any event of the run names by itself. Raises CannotCheck if a list is malformed.

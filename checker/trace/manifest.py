@@ -9,19 +9,20 @@ protocol.
 import dataclasses
 import inspect
 import re
-import tomllib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import combinations
 from pathlib import Path
-from typing import Any, Final, Literal, get_args, get_origin
+from typing import Any, Final, Literal, cast, get_args, get_origin
 
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.resources import are_ours
 from checker.scope import Release, Scope, SpecScope
-from checker.trace import otlp
+from checker.text import TOML_CHARS_MAX, read_text, read_toml
+from checker.tla import tlc_config
+from checker.trace import otlp, spec_files
 from checker.trace.mapping import Conjuncts, Field, Log, MappedStep, Observed, Order, Selector, Spec, Transition, Where
 from checker.trace.slots import HashName
 
@@ -30,6 +31,11 @@ ParamDefault = Literal["all", "first", "majority", "none"]
 GENERATED_MODULE: Final = "TraceDriver"
 ANY_COUNT: Final = range(2**31)
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
+_CUMULATIVE: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
+    "": {"required_actions": ()},
+    "spec.": {"invariants": ("unchecked",), "properties": ("unchecked",), "unchecked": ("invariants", "properties")},
+}
+"""The lists to which `extends` adds, by table. Each has the lists with which a manifest takes out an inherited name."""
 
 
 class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -96,9 +102,9 @@ class Param(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class StartEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The event that must be on the first line of every trace file.
 
-    The event's field `version_field` must have the value `version`. Its field `nodes_field`, if given, lists the
-    system's nodes. The fields in `agreed` must be the same in all files. If they differ, the traces are from several
-    systems, or from nodes that disagree about which system they belong to.
+    The event's field `version_field` must have the value `version`, or one of the `earlier` versions that the manifest
+    also describes. Its field `nodes_field`, if given, lists the system's nodes. The fields in `agreed` must be the same
+    in all files. If they differ, the traces are from several systems, or from nodes that disagree about their system.
     """
 
     event: str
@@ -106,6 +112,7 @@ class StartEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     version: int
     nodes_field: str | None = None
     agreed: tuple[str, ...] = ()
+    earlier: tuple[int, ...] = ()
 
 
 class Enabled(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -268,8 +275,8 @@ class Manifest:
     Attributes:
         split_by: The field whose values, the keys, split a run into independent traces. None if there is only one
             trace.
-        history: The name of the consistency model for the clients' history, if any. Only that model reads
-            `history_options`.
+        history: The name of the consistency model for the clients' history, if any. It is "" if a history is left
+            unchecked on purpose. Only that model reads `history_options`.
         explore: The module that searches onward from the ends of traces, if any (checker/replay/explore.py).
         state: The shape, or type, of each variable of the spec (checker/tla/tla_value.py), for explanations and
             checkpoints.
@@ -284,6 +291,8 @@ class Manifest:
         also: The manifests of other specs that check the same traces.
         assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.
         required_actions: The actions of the spec without which a run gets no verdict.
+        has_default_order: Whether the manifest has no [order].
+        silent_nodes: Whether a node may have an empty log, or none.
     """
 
     path: Path
@@ -319,19 +328,16 @@ class Manifest:
     refines: tuple[Refinement, ...] = ()
     assumptions: Mapping[str, str] = dataclasses.field(default_factory=dict)
     required_actions: tuple[str, ...] = ()
+    silent_nodes: bool = False
+    has_default_order: bool = False
 
     @property
     def search_path(self) -> tuple[Path, ...]:
         return self.modules, *self.libraries
 
-    @property
-    def is_ours(self) -> bool:
-        """Whether the manifest and all modules that it can use come with Amberio."""
-        return are_ours(self.path, *self.search_path)
-
     def scope(self, release: Release) -> Scope:
         """Return the scope of a result other than a verdict. It names only the spec and the release of TLC."""
-        return Scope([release], [SpecScope(self.name, (), {}, covers_specification=False, is_ours=self.is_ours)])
+        return Scope([release], [SpecScope(self.name, (), {}, covers_specification=False)])
 
     @property
     def has_values(self) -> bool:
@@ -346,6 +352,12 @@ class Manifest:
     @property
     def trace_config(self) -> Path:
         return self.file(f"{self.trace_module}.cfg")
+
+    @property
+    def spec_config(self) -> Path | None:
+        """The TLC configuration beside the module of [spec], or None if there is none."""
+        path = self.file(f"{self.spec.module}.tla").with_suffix(".cfg") if self.spec else None
+        return path if path and path.is_file() else None
 
     def file(self, name: str) -> Path:
         """Return the path of the first file called `name`, such as "Spec.tla", on the manifest's search path.
@@ -407,6 +419,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     refines: tuple[Refinement, ...] = ()
     assumptions: dict[str, str] = {}
     required_actions: tuple[str, ...] = ()
+    silent_nodes: bool = False
     checkpoint: Checkpointing | bool = False
     state: dict[str, str] = {}
     shape: dict[str, str] = {}
@@ -469,33 +482,42 @@ def base_of(path: Path) -> Path | None:
     return path.parent / base if isinstance(base := _tree(path).get("extends"), str) else None
 
 
-def default_version(specs: Path) -> int | None:
-    """Return the version of the trace format that the default manifest in `specs` describes, or None if none does."""
+def default_start(specs: Path) -> StartEvent | None:
+    """Return the first event, with the versions of the format, of the default manifest in `specs`, or None."""
     start = next((tree.get("start") for tree in map(_tree, in_folder(specs)) if tree.get("default")), None)
-    return msgspec.convert(start, StartEvent).version if start else None
+    return msgspec.convert(start, StartEvent) if start else None
 
 
 @lru_cache(maxsize=64)
-def _parsed(text: str) -> Mapping[str, object]:
-    """Parse TOML once for each text, because `recognise` reads every installed manifest for each run."""
-    return tomllib.loads(text)
+def _parsed(path: Path, text: str) -> Mapping[str, object]:
+    """Parse a file once for each text, because `recognise` reads every installed manifest for each run."""
+    return read_toml(path)
 
 
 def _tree(path: Path) -> Mapping[str, object]:
-    try:
-        return _parsed(path.read_text(encoding="utf-8"))
-    except OSError as error:
-        raise CannotCheck(f"{path}: cannot be read ({error.strerror}); name a manifest with --manifest") from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        raise CannotCheck(f"{path}: is not TOML: {error}") from error
+    if not path.exists():
+        raise CannotCheck(f"{path}: cannot be read (No such file or directory); name a manifest with --manifest")
+    return _parsed(path, read_text(path, TOML_CHARS_MAX))
 
 
-def _merged(base: Mapping[str, object], own: Mapping[str, object]) -> dict[str, object]:
-    """Return `base` overridden by `own`. Nested tables are merged key by key, and any other value is replaced."""
+def _merged(base: Mapping[str, object], own: Mapping[str, object], prefix: str = "") -> dict[str, object]:
+    """Return `base` overridden by `own`. Nested tables are merged key by key, and most other values are replaced.
+
+    The lists in `_CUMULATIVE` are joined, so that no check of the base is lost unless `spec.unchecked` names it.
+    """
     merged = dict(base)
+    for key, opposites in _CUMULATIVE.get(prefix, {}).items():
+        if isinstance(inherited := base.get(key), list):
+            dropped = [name for each in map(own.get, opposites) if isinstance(each, list) for name in each]
+            merged[key] = [name for name in inherited if name not in dropped]
     for key, value in own.items():
-        before = base.get(key)
-        merged[key] = _merged(before, value) if isinstance(before, dict) and isinstance(value, dict) else value
+        before = merged.get(key)
+        if isinstance(before, dict) and isinstance(value, dict):
+            merged[key] = _merged(before, value, f"{prefix}{key}.")
+        elif key in _CUMULATIVE.get(prefix, {}) and isinstance(before, list) and isinstance(value, list):
+            merged[key] = before + [name for name in value if name not in before]
+        else:
+            merged[key] = value
     return merged
 
 
@@ -511,6 +533,8 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
     """
     tree = _tree(path)
     if base := base_of(path):
+        if further := base_of(base):
+            raise CannotCheck(f"{path}: extends {base}, which itself extends {further}; only one level is supported")
         tree = _merged(_tree(base), tree)
     _raise_any(path, _type_errors(tree))
     file = msgspec.convert(tree, _File)
@@ -541,6 +565,8 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         refines=file.refines,
         assumptions=file.assumptions,
         required_actions=file.required_actions,
+        silent_nodes=file.silent_nodes,
+        has_default_order="order" not in tree,
         checkpoint=Checkpointing() if file.checkpoint is True else file.checkpoint or None,
         state=file.state,
         shapes=file.shape,
@@ -556,7 +582,32 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         is_depth_first=file.branching and file.spec is not None,
     )
     _raise_any(path, (*errors, *_errors_of(manifest)))
+    manifest = _with_spec_config(manifest)
+    module = file.spec.module if file.spec else manifest.trace_module
+    _raise_any(path, spec_files.shadowed(module, manifest.search_path))
+    if (spec := manifest.spec) and not spec.invariants and "invariants" not in cast(dict[str, Any], tree["spec"]):
+        _raise_any(path, spec_files.unused_invariants(spec, manifest.search_path))
     return _beside(manifest, [read(path.parent / other, libraries, tlc_jar) for other in file.also])
+
+
+def _with_spec_config(manifest: Manifest) -> Manifest:
+    """Return a manifest that also checks the invariants and properties of the configuration beside its spec."""
+    spec, path = manifest.spec, manifest.spec_config
+    if spec is None or path is None:
+        return manifest
+    config = read_text(path)
+
+    def joined(own: tuple[str, ...], keyword: str) -> tuple[str, ...]:
+        try:
+            names = tlc_config.names(config, keyword)
+        except CannotCheck as error:
+            raise CannotCheck(f"{path}: {error}") from error
+        return tuple(dict.fromkeys((*own, *(name for name in names if name not in spec.unchecked))))
+
+    invariants, properties = joined(spec.invariants, "INVARIANT"), joined(spec.properties, "PROPERTY")
+    return dataclasses.replace(
+        manifest, spec=msgspec.structs.replace(spec, invariants=invariants, properties=properties)
+    )
 
 
 def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
@@ -564,8 +615,13 @@ def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
     separate = [each for each in others if each.log != main.log]
     others = [each for each in others if each.log == main.log]
     kinds = main.ignored.union(main.kinds, *(other.kinds for other in others))
-    also = (dataclasses.replace(each, ignored=kinds.difference(each.kinds), stop=main.stop) for each in others)
-    return dataclasses.replace(main, ignored=kinds.difference(main.kinds), also=(*also, *separate))
+
+    def ignored(each: Manifest) -> frozenset[str]:
+        # In a log, the name of a kind is also that of the records which the kind's `where` does not select.
+        return kinds.difference(each.kinds) | (each.ignored if each.log else frozenset())
+
+    also = (dataclasses.replace(each, ignored=ignored(each), stop=main.stop) for each in others)
+    return dataclasses.replace(main, ignored=ignored(main), also=(*also, *separate))
 
 
 def json_schema() -> dict[str, Any]:
@@ -591,7 +647,7 @@ def _type_errors(tree: Mapping[str, object]) -> Iterator[str]:
     yield from (f"missing required field `{key}`" for key, each in fields.items() if each.required and key not in tree)
     for key, value in tree.items():
         if key not in fields:
-            yield f"unknown field `{key}`; use {', '.join(fields)}"
+            yield f"unknown field `{key}`" + (_home(key) or f"; use {', '.join(fields)}")
             continue
         wanted, entries = fields[key].type, {key: value}
         if get_origin(wanted) is dict and isinstance(value, dict):
@@ -600,7 +656,15 @@ def _type_errors(tree: Mapping[str, object]) -> Iterator[str]:
             try:
                 msgspec.convert(entry, wanted)
             except msgspec.ValidationError as error:
-                yield f"{place}: {error}"
+                unknown = re.search(r"unknown field `(\w+)`", str(error))
+                yield f"{place}: {error}{_home(unknown[1]) if unknown else ''}"
+
+
+def _home(key: str) -> str:
+    """Return the end of a message that says in which table a misplaced key belongs, or "" if no table has the key."""
+    tables = {"in [spec]": Spec, "above the first table": _File, "in [log]": Log, "in [event.<Kind>]": _KindFile}
+    homes = [place for place, table in tables.items() if key in table.__struct_fields__]
+    return f"; this key belongs {' or '.join(homes)}" if homes else ""
 
 
 def _ignored(file: _File) -> frozenset[str]:
@@ -802,6 +866,10 @@ def _log_errors(manifest: Manifest) -> Iterator[str]:
             yield f"event.{kind.name}: opens and everywhere cannot be used with [log]"
     if log is None:
         return
+    for earlier, later in combinations(manifest.kinds.values(), 2):
+        first, second = earlier.selector, later.selector
+        if set(second.names) <= set(first.names) and first.where.items() <= second.where.items():
+            yield f"event.{later.name}: event.{earlier.name} takes all its records; put it first, or correct `where`"
     if log.cause and not log.id:
         yield "log.cause: needs log.id, the field that causes refer to"
     if not log.files.strip("./") or re.search(r"^/|[^/]\*\*|\*\*[^/]", log.files):
@@ -831,6 +899,8 @@ def _spec_errors(manifest: Manifest) -> Iterator[str]:
     for name in spec.model_values:
         if not _NAME.fullmatch(name) or name in manifest.kinds:
             yield f"spec.model_values: {name!r} is a kind of event or not a TLA+ name; leave it a string"
+    for name in sorted({*spec.invariants, *spec.properties}.intersection(spec.unchecked)):
+        yield f"spec.unchecked: {name!r} is also in spec.invariants or spec.properties; remove it from one list"
     for name in spec.observe:
         if not any(name in kind.fields for kind in kinds):
             yield f"spec.observe: no event has a field {name!r}"

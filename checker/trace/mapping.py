@@ -27,13 +27,20 @@ class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     The manifest's key `from` gives a dotted path, which defaults to the field's name. If a record has nothing at that
     path, the field gets the value `default`. If there is no default, the field is absent if `optional` is true, and
-    otherwise the record is an error. A logged null is a value like any other.
+    otherwise the record is an error. A logged null is a value like any other. Set `rare` if a whole run may lack the
+    field, which could otherwise be taken for a misspelt path.
     """
 
     domain: str = "value"
     path: str | None = msgspec.field(default=None, name="from")
     default: Any = None
     optional: bool = False
+    rare: bool = False
+
+    @property
+    def is_omissible(self) -> bool:
+        """Whether a record may lack the field."""
+        return self.optional or self.default is not None
 
 
 FLAG: Final = Field("bool", default=False)
@@ -45,7 +52,7 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     `files` is a glob pattern relative to the run, and `where` selects the records to use. `event`, `node`, `id` and
     `cause` are dotted paths within a record. The value at `cause` is the id of another record, or a list of such ids.
-    If an NDJSON log has no `node`, all events belong to one node.
+    If `node` is "", or an NDJSON log has none, all events belong to one node.
 
     `tla` lists the paths of strings that are values written in TLA+, such as "<<1, {2}>>". In these paths, `*` stands
     for any text, so that `writes.*.value` applies to every member of `writes`.
@@ -88,6 +95,8 @@ class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     - `check_next` says whether TLC evaluates the next-state relation. If not, TLC evaluates only the conditions under
       which the events' formulas imply the relation, and the relation counts as checked if those can be derived.
     - `model_values` lists the strings that stand for TLC's model values of the same names.
+    - `invariants` and `properties` are checked in addition to those of the module's own .cfg, if it has one.
+      `unchecked` lists those of the .cfg that are not to be checked.
     - `observe` maps a field of events to the expression that the field must equal.
     - `initial` lists the kinds of events that describe the initial state. At the start of a node's trace, such events
       are not steps, and `init` can read them.
@@ -103,6 +112,7 @@ class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     definitions: str = ""
     invariants: tuple[str, ...] = ()
     properties: tuple[str, ...] = ()
+    unchecked: tuple[str, ...] = ()
     observe: dict[str, str] = {}
     initial: tuple[str, ...] = ()
     segment_events: Positive = 2_000

@@ -7,20 +7,14 @@ Real time between clients is not in this graph: it is checked on the clients' hi
 
 import heapq
 import random
-import re
 from array import array
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
-from datetime import UTC, datetime
-from decimal import Decimal
+from collections.abc import Sequence
 from itertools import groupby, pairwise
 
 from checker.errors import CannotCheck
+from checker.trace.clocks import Instant, read_clocks
 from checker.trace.load import Traces
 from checker.trace.mapping import Order, lookup
-
-Instant = int | float | Decimal
-_FRACTION = re.compile(r"\.[0-9]+")
 
 STEPS_DOUBLED_MAX = 6
 """The base-2 logarithm of the most events that a random causal order takes from one node in one turn.
@@ -41,13 +35,13 @@ def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int
         return linear_extension(traces, seed)
     if seed is not None:
         raise CannotCheck(f"--seed-order needs a partial order, but the manifest orders by {order.by}; leave it out")
-    instants = [
-        instant(traces.record(index), order.field, traces.place(index)) if order.field else traces.position(index)
-        for index in range(len(traces))
-    ]
-    chains = _chains(traces)
-    if order.field and are_vector_clocks(map(traces.record, range(len(traces))), order.field):
-        chains = [[index, index + 1] for index in range(len(traces))]
+    indices, are_vectors = range(len(traces)), False
+    if order.field:
+        values = [lookup(traces.record(index), order.field) for index in indices]
+        instants, are_vectors = read_clocks(values, list(map(traces.node, indices)), traces.place)
+    else:
+        instants = list(map(traces.position, indices))
+    chains = [[index, index + 1] for index in indices] if are_vectors else _chains(traces)
     merged = _earliest_first(traces, instants, chains)
     for before, after in pairwise(merged if order.by != "clock" else ()):
         if instants[after] < instants[before]:
@@ -56,35 +50,6 @@ def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int
                 'order by "cause" or by "clock" instead'
             )
     return merged
-
-
-def are_vector_clocks(records: Iterable[object], path: str) -> bool:
-    """Return whether every record has a vector clock, meaning a JSON object or array, at the dotted path.
-
-    Unlike a timestamp, a vector clock never runs backwards, so callers let it overrule the order of the lines.
-    """
-    return all(isinstance(lookup(record, path), dict | list) for record in records)
-
-
-def instant(record: object, path: str, place: str) -> Instant:
-    """Return a sortable number for the number, RFC 3339 time or vector clock at a dotted path in a record.
-
-    A time becomes seconds since 1970. A vector clock becomes the sum of its entries, which is larger than the sum of
-    every earlier clock. Raises CannotCheck if the record has no such value. `place` is the record's file and line, for
-    that message.
-    """
-    value = lookup(record, path)
-    entries = list(value.values()) if isinstance(value, dict) else value
-    if isinstance(value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in value):
-        entries = [count for _, count in value]
-    if isinstance(entries, list) and all(isinstance(entry, int) for entry in entries):
-        value = sum(entries)
-    if isinstance(value, int | float):
-        return value
-    if isinstance(value, str):
-        with suppress(ValueError):
-            return int(value) if value.isdecimal() else _seconds(value)
-    raise CannotCheck(f"{place}: has no number, RFC 3339 time or vector clock at {path!r}; correct order.field")
 
 
 def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
@@ -124,13 +89,6 @@ def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
         if any(begin == end for begin, end in chains):
             chains = [chain for chain in chains if chain[0] < chain[1]]
     return order
-
-
-def _seconds(text: str) -> Decimal:
-    """Convert an RFC 3339 time to seconds since 1970, keeping the nanoseconds that `datetime` would drop."""
-    time, fraction = datetime.fromisoformat(text), _FRACTION.search(text)
-    whole = time.replace(microsecond=0, tzinfo=time.tzinfo or UTC).timestamp()
-    return int(whole) + Decimal(fraction[0] if fraction else time.microsecond / 1e6)
 
 
 def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[list[int]]) -> "array[int]":

@@ -59,13 +59,18 @@ class _Resource(msgspec.Struct):
     attributes: list[_Attribute] = []
 
 
-class _ResourceSpans(msgspec.Struct, rename="camel"):
+class _ResourceSpans(msgspec.Struct, rename="camel", forbid_unknown_fields=True):
     resource: _Resource = msgspec.field(default_factory=_Resource)
     scope_spans: list[_Scope] = []
+    schema_url: str = ""
 
 
-class _Export(msgspec.Struct, rename="camel"):
+class _Export(msgspec.Struct, rename="camel", forbid_unknown_fields=True):
+    """A line of the file, which may have other signals than spans. Spans under any other name would be lost."""
+
     resource_spans: list[_ResourceSpans] = []
+    resource_metrics: Any = None
+    resource_logs: Any = None
 
 
 def spans(export: object) -> Iterator[dict[str, Any]]:

@@ -13,12 +13,13 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.progress import Notify
-from checker.scope import Detail, Scope, counted
+from checker.scope import Detail, Inputs, Scope, counted
 from checker.tla import tlc
 from checker.trace_module.coverage import actions_taken
 from checker.trace_module.inputs import LEVEL
 from checker.trace_module.log import Log, placeholder_fields, read_log
 from checker.trace_module.module import TraceModule, read_module
+from checker.trace_module.near_misses import compare_names, require_whole_runs
 from checker.trace_module.refusal import explain
 from checker.trace_module.search import Outcome, search
 from checker.verdict import TRACE, Check, ReplayDetails, Verdict
@@ -84,6 +85,7 @@ def verify_logs(
         checks=checks,
         about={"next event": f"{module.events}[{module.position}]".replace(LEVEL, 'TLCGet("level")')},
         notes=[] if audit else ["the trace module decides what is compared; `checker audit` shows what it leaves out"],
+        inputs=Inputs(tuple(map(str, files))),
         replay=ReplayDetails(spec=module.name, traces=len(files), canary=None),
         scope=Scope([tool.release], [msgspec.structs.replace(module.scope, actions=accepted.actions)]),
         stages={"total": round(time.monotonic() - began_s, 2)},
@@ -117,9 +119,11 @@ def _check_logs(
         )
     actions: dict[str, bool | None] = {}
     if total.status == "accepted":
+        require_whole_runs(module, [log.records for log, _ in accepted])
         notify("counting the spec's actions")
         actions, notes = actions_taken(module, accepted, pool, wanted.next)
         total.notes.extend(notes)
+        total.notes.extend(compare_names(module, [each for log, _ in accepted for each in log.records], actions))
     return total, Accepted(module, accepted, actions)
 
 
@@ -130,9 +134,9 @@ def _check_log(module: TraceModule, timeout_s: float | None, file: Path) -> tupl
         outcome = search(module, log, timeout_s)
     except CannotCheck as error:
         return Check(TRACE, reasons=[str(error) if str(error).startswith(str(file)) else f"{file}: {error}"]), None
-    notes: list[str] = [Detail(f"{file}: TLC found {counted(outcome.tlc.distinct, 'state')}")]
+    notes: list[str] = [Detail(f"{file}: TLC found {counted(outcome.tlc.distinct, 'state')}"), *outcome.tlc.warnings]
     if outcome.refused_at is None and module.formulas.undecided:
         return Check(TRACE, reasons=module.formulas.undecided), None
     if outcome.refused_at is None:
         return Check(TRACE, observations=outcome.length, notes=notes), (log, outcome)
-    return Check(TRACE, [explain(module, log, outcome, timeout_s)], observations=outcome.refused_at, notes=notes), None
+    return Check(TRACE, [explain(module, log, outcome, timeout_s)], observations=outcome.length, notes=notes), None

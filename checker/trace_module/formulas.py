@@ -2,19 +2,20 @@ r"""Decides what becomes of each conjunct of a configuration's invariants, const
 
 Every module has its own way to report that the log was consumed, and some ways fail on a good log by design. The
 checker decides that by the position, and sets such a conjunct aside. Every other conjunct is checked, or else prevents
-acceptance.
+acceptance. Splitting only classifies: TLC gets the largest formulas that lose no conjunct, as their author wrote them.
 
 A conjunct is recognised by its *shape*: its disjuncts in words, sorted and joined by "or". For example,
 `l <= Len(Log) => ENABLED Next` has the shape "enabled or ended". The word for any unknown formula is "other".
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from checker.errors import CannotCheck
 from checker.tla import expression as ex
 from checker.tla import temporal, tlc_config
+from checker.tla.actions import Replacements
 from checker.tla.expression import Expression, Kind, Level, canonical
 from checker.tla.tla_source import Source
 from checker.trace_module.inputs import EXIT_REGISTER, register_of
@@ -38,6 +39,10 @@ KEYWORDS: Final = tuple(_PROGRESS)
 _AT_END: Final = {(">", 0): "ended", ("=", 1): "ended", ("\\leq", 0): "unfinished", ("/=", 1): "unfinished"}
 _NEGATED: Final = {"ended": "unfinished", "unfinished": "ended"}
 _ONLY_PROGRESS: Final = "it concerns only progress through the log, which the checker decides by the position"
+_INSEPARABLE: Final = (
+    "the checker must split {name} inside an INSTANCE, which would change where the configuration replaces {replaced}; "
+    "in the instantiated module, give the conjuncts to check a name of their own"
+)
 
 
 @dataclass
@@ -45,7 +50,7 @@ class Formulas:
     """The conjuncts of a configuration's formulas, sorted by what the checker does with them.
 
     Attributes:
-        kept: The keyword, the name in the configuration and the formula of each conjunct that TLC gets.
+        kept: The keyword, the name in the configuration and the tree of each formula that TLC gets.
         goals: The name and the formula of each condition on the states after the last event.
         set_aside: The reason why a conjunct is not checked, by its description.
         undecided: A message for each conjunct that cannot be checked. No log may be accepted while there is one.
@@ -68,22 +73,26 @@ class Formulas:
 
 
 class _Conjunct(NamedTuple):
-    """`names` has the definitions that lead to the conjunct, beginning with the one in the configuration."""
+    """`names` has the definitions that lead to the conjunct, beginning with the one in the configuration.
+
+    `within` has the formulas that were split to reach the conjunct, outermost first.
+    """
 
     keyword: str
     names: tuple[str, ...]
     formula: Expression
+    within: tuple["_Conjunct", ...] = ()
 
 
 def sort_formulas(
-    source: Source, config: str, position: Position, step: Expression, set_aside: Collection[str]
+    source: Source, replacements: Replacements, position: Position, step: Expression, set_aside: Collection[str]
 ) -> Formulas:
     """Sort the conjuncts of a configuration whose next-state relation is `step`.
 
     A name in `set_aside` removes those of its conjuncts that cannot be checked or, if there are none, all of them.
     Raises CannotCheck if such a name is no formula of the configuration, nor a conjunct of one.
     """
-    shapes, result = _Shapes(source, position, step), Formulas()
+    config, shapes, result = replacements.config, _Shapes(source, position, step), Formulas()
     wholes = [
         _Conjunct(word, (name,), source.named(name)) for word in KEYWORDS for name in tlc_config.names(config, word)
     ]
@@ -93,6 +102,7 @@ def sort_formulas(
     progress = {each: shape for each in conjuncts if (shape := shapes.of(each.formula)) in _PROGRESS[each.keyword]}
     obstacles = {each: why for each in conjuncts if each not in progress and (why := _obstacle(shapes, each))}
     entirely = set(set_aside).difference(*(each.names for each in obstacles))
+    kept = []
     for each in conjuncts:
         name, text = each.names[0], source.text(each.formula)
         description = name if text == name else f"{text} in {name}"
@@ -109,10 +119,13 @@ def sort_formulas(
             )
         elif goal := shapes.goal(each.formula):
             result.goals.append((name, goal))
-        elif each.keyword == "PROPERTY":
-            result.kept += ((each.keyword, name, part.formula) for part in temporal.parts(source, each.formula))
+            if replaced := replacements.misapplied_in(goal):
+                result.undecided.append(_INSEPARABLE.format(name=name, replaced=replaced))
         else:
-            result.kept.append((each.keyword, name, each.formula))
+            kept.append(each)
+    divided = {outer for each in {*conjuncts}.difference(kept) for outer in each.within}
+    for each in kept:
+        _keep(result, source, replacements, [outer for outer in (*each.within, each) if outer not in divided])
     if tlc_config.check_deadlock(config) is not False:
         if shapes.may_stutter(step) and not result.stops_at_end:  # then a good log does not end in a deadlock
             goes_on = Expression(Kind.BUILT_IN, "ENABLED", (step,), Level.STATE)
@@ -121,17 +134,37 @@ def sort_formulas(
     return result
 
 
+def _keep(result: Formulas, source: Source, replacements: Replacements, intact: Sequence[_Conjunct]) -> None:
+    """Add a conjunct to what TLC gets. `intact` has the formulas around it that lose no conjunct, and then itself.
+
+    TLC gets a property in parts if their copies are exact, because its message does not name a property otherwise.
+    """
+    keyword, names, formula, _ = next((each for each in intact if each.formula.level < Level.TEMPORAL), intact[-1])
+    copies = [part.formula for part in temporal.parts(source, formula)] if keyword == "PROPERTY" else [formula]
+    if replaced := next(filter(None, map(replacements.misapplied_in, copies)), None):
+        for keyword, _, formula, _ in intact:
+            is_plain = all(part.is_safety and not part.is_rewritten for part in temporal.parts(source, formula))
+            if keyword == "PROPERTY" and is_plain and not replacements.misapplied_in(formula):
+                copies = [formula]
+                break
+        else:
+            result.undecided.append(_INSEPARABLE.format(name=names[0], replaced=replaced))
+            return
+    result.kept += [entry for each in copies if (entry := (keyword, names[0], each)) not in result.kept]
+
+
 def _conjuncts(source: Source, whole: _Conjunct) -> Iterator[_Conjunct]:
     """Split a formula through definitions and LETs. A property `[]P` becomes an invariant."""
-    keyword, names, formula = whole
+    keyword, names, formula, within = whole
+    within += (whole._replace(within=()),)
     if formula.operator == ex.AND:
         for each in formula.operands:
-            yield from _conjuncts(source, _Conjunct(keyword, names, each))
+            yield from _conjuncts(source, _Conjunct(keyword, names, each, within))
     elif formula.operator == "[]" and keyword == "PROPERTY" and formula.operands[0].level <= Level.STATE:
-        yield from _conjuncts(source, _Conjunct("INVARIANT", names, formula.operands[0]))
+        yield from _conjuncts(source, _Conjunct("INVARIANT", names, formula.operands[0], within))
     elif body := source.expanded(formula):
         names += (formula.name,) if formula.kind == Kind.DEFINITION else ()
-        parts = list(_conjuncts(source, _Conjunct(keyword, names, body)))
+        parts = list(_conjuncts(source, _Conjunct(keyword, names, body, within)))
         is_whole = len(parts) == 1 and parts[0].keyword == keyword
         yield from [parts[0]._replace(formula=formula)] if is_whole else parts
     else:
@@ -140,7 +173,7 @@ def _conjuncts(source: Source, whole: _Conjunct) -> Iterator[_Conjunct]:
 
 def _obstacle(shapes: "_Shapes", conjunct: _Conjunct) -> str | None:
     """Return the reason why the search cannot evaluate a conjunct as plain TLC does, or None if it can."""
-    keyword, _, formula = conjunct
+    keyword, _, formula, _ = conjunct
     if keyword == "POSTCONDITION":
         return "is a POSTCONDITION"
     calls = (each for each in shapes.source.behind(formula) if ex.spelling(each.operator) == "TLCGet")

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from checker.errors import CannotCheck
 from checker.terminal import one_line
+from checker.text import read_lines, read_text, require_shallow
 from checker.tla.literals import INTEGER_MAX
 
 UNNAMED: Final = "(unnamed)"
@@ -60,21 +61,21 @@ def read_json(file: Path, *, has_lines: bool) -> dict[int, Any]:
     Raises:
         CannotCheck: The file cannot be read or is not JSON, or the name of a field has a line break.
     """
-    values, number = {}, 0
-    try:
-        text = file.read_text(encoding="utf-8")
-        for number, piece in enumerate(text.split("\n"), 1) if has_lines else [(0, text)]:
-            if piece.strip() or not has_lines:
+    values = {}
+    for number, piece in enumerate(read_lines(file), 1) if has_lines else [(0, read_text(file))]:
+        require_shallow(piece, file, number or 1)
+        try:
+            if piece.strip():
                 values[number] = json.loads(
                     piece, parse_int=_number, parse_float=_number, parse_constant=_number, object_hook=_record
                 )
-    except OSError as error:
-        raise CannotCheck(f"{file}: {error.strerror}; name a file with JSON") from None
-    except CannotCheck as error:
-        raise CannotCheck(f"{file}:{number or 1}: {error}") from None
-    except (ValueError, ArithmeticError, RecursionError) as error:
-        form = "one JSON value on each line" if has_lines else "one JSON document"
-        raise CannotCheck(f"{file}:{number or 1}: {error}; the module expects {form}") from None
+        except CannotCheck as error:
+            raise CannotCheck(f"{file}:{number or 1}: {error}") from None
+        except (ValueError, ArithmeticError) as error:
+            form = "one JSON value on each line" if has_lines else "one JSON document"
+            raise CannotCheck(f"{file}:{number or 1}: {error}; the module expects {form}") from None
+    if not has_lines and not values:
+        raise CannotCheck(f"{file}: is empty, so there is nothing to check")
     return values
 
 

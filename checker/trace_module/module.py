@@ -1,6 +1,5 @@
 """Reads a trace module and its configuration: where the log comes in, what the position is, and what TLC checks."""
 
-import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,15 +11,25 @@ from checker.errors import CannotCheck
 from checker.scope import SpecScope
 from checker.tla import expression as ex
 from checker.tla import sany, temporal, tla_source, tlc_config
+from checker.tla.actions import Replacements
 from checker.tla.expression import Expression, Kind, Level
 from checker.tla.libraries import module_texts
 from checker.tla.tla_source import Source
 from checker.tla.tlc import Tool
 from checker.trace_module.formulas import KEYWORDS, Formulas, sort_formulas
-from checker.trace_module.inputs import LEVEL, Inputs, strings_in, substitutes, with_level_variable, without_exits
+from checker.trace_module.inputs import (
+    LEVEL,
+    Inputs,
+    reads_in,
+    strings_in,
+    substitutes,
+    with_level_variable,
+    without_exits,
+)
 from checker.trace_module.position import Position, find_position, levels_in
 
 _ONE: Final = Expression(Kind.NUMBER, "1")
+_UNSUPPORTED: Final = ("_PERIODIC", "_POSSIBLE", "_RL_REWARD")
 
 
 @dataclass(frozen=True)
@@ -29,6 +38,7 @@ class TraceModule:
 
     Attributes:
         source: The definitions, with the configuration's substitutions (`<-`) applied.
+        replacements: The test of whether a copy of a formula keeps those substitutions.
         init, next: The module's initial predicate and its next-state relation.
         position: A TLA+ expression for the number, from 1, of the next event.
         position_variables: The variables on which the position depends.
@@ -36,10 +46,12 @@ class TraceModule:
         must_start_at_one: Whether the position is in doubt unless the initial states are at the first event.
         config: The sections of the configuration that stay in force, apart from `formulas`.
         is_exhaustive: Whether the search must visit every state, because any of them may violate a formula.
+        intended: The names of the findings that the configuration accepts (see `tlc_config.intended`).
     """
 
     name: str
     source: Source
+    replacements: Replacements
     inputs: Inputs
     init: Sequence[Expression]
     next: Expression
@@ -50,6 +62,7 @@ class TraceModule:
     config: str
     formulas: Formulas
     is_exhaustive: bool
+    intended: frozenset[str]
 
     @property
     def properties(self) -> list[str]:
@@ -59,12 +72,18 @@ class TraceModule:
     @property
     def scope(self) -> SpecScope:
         """The formulas that are checked, and those that are set aside."""
-        return SpecScope(self.name, self.formulas.checked, self.formulas.set_aside, False)
+        checked = tlc_config.described(self.config, self.formulas.checked)
+        of_states = {name for keyword, name, _ in self.formulas.kept if keyword == "INVARIANT"}
+        invariants = tlc_config.described(self.config, (name for name in self.formulas.checked if name in of_states))
+        properties = tuple(name for name in checked if name not in invariants)
+        return SpecScope(
+            self.name, checked, self.formulas.set_aside, False, invariants=invariants, properties=properties
+        )
 
     @property
     def strings(self) -> set[str]:
         """The string literals of the modules and of the configuration."""
-        return strings_in(self.source.walk()).union(re.findall(r'"((?:[^"\\\n]|\\.)*)"', self.config))
+        return strings_in(self.source.walk()).union(tlc_config.strings(self.config))
 
 
 def read_module(
@@ -89,7 +108,10 @@ def read_module(
     for path, option in ((file, "--trace-module"), (config_file, "--config")):
         if not path.is_file():
             raise CannotCheck(f"{path}: no such file; name one with {option}")
-    config = config_file.read_text(encoding="utf-8", errors="replace")
+    config = tlc_config.read(config_file)
+    for keyword, _ in tlc_config.sections(config):
+        if keyword in _UNSUPPORTED:
+            raise CannotCheck(f"{config_file}: --trace-module does not support {keyword}; remove that section")
     texts = module_texts([file.parent, *libraries]) | substitutes(tool, libraries, {}, {})
 
     def parsed(changed: Mapping[str, str]) -> Source:
@@ -105,22 +127,36 @@ def read_module(
         try:
             return source, init, step, find_position(source, [*init, *states], steps, given)
         except CannotCheck as error:
+            if reads_in(source.walk()) and not reads_in(source.behind(*init, *steps)):
+                raise CannotCheck(
+                    f"{config_file}: the behaviour that it names never reads the log; name the specification of the "
+                    "trace, such as TraceSpec, instead of the spec's own"
+                ) from None
             raise CannotCheck(f"{file}: {error}") from None
 
     original = parsed({})
+    tlc_config.require_defined(config, str(config_file), original.levels)
+    tlc_config.require_temporal_properties(config, str(config_file), original.levels)
     if (changed := without_exits(original)) != original.texts:
         original = parsed(changed)
     source, init, step, found = analysed(original, position)
     if levels_in(source.behind(found.counter)):
         position = position and found.text(source).replace('TLCGet("level")', LEVEL)
-        source, init, step, found = analysed(parsed(with_level_variable(original, file.stem)), position)
-    formulas = sort_formulas(source, config, found, step, set_aside)
+        source, init, step, found = analysed(original := parsed(with_level_variable(original, file.stem)), position)
+    replacements = Replacements(original, file.stem, config)
+    if replaced := replacements.misapplied_in(ex.all_of([*init, step])):
+        raise CannotCheck(
+            f"{config_file}: its specification is inside an INSTANCE, and {replaced} is replaced; use INIT and NEXT"
+        )
+    formulas = sort_formulas(source, replacements, found, step, set_aside)
+    _add_invariants_of_specs(formulas, source, config, file, libraries)
     if LEVEL in source.variables:
         init, step = _counting_levels(source, config, init, step)
     evaluated = source.behind(step, *_named(source, config, "CONSTRAINT", "ACTION_CONSTRAINT"))
     return TraceModule(
         name=file.stem,
         source=source,
+        replacements=replacements,
         inputs=Inputs(tool, libraries, source, file, found.events),
         init=init,
         next=step,
@@ -131,6 +167,7 @@ def read_module(
         config=tlc_config.without(config, *KEYWORDS, "SPECIFICATION", "INIT", "NEXT", "ALIAS", "CHECK_DEADLOCK"),
         formulas=formulas,
         is_exhaustive=bool(formulas.checked) or any(ex.spelling(each.operator) == "Assert" for each in evaluated),
+        intended=tlc_config.intended(config),
     )
 
 
@@ -163,6 +200,30 @@ def _named(source: Source, config: str, *keywords: str) -> list[Expression]:
     return [source.named(name) for keyword in keywords for name in tlc_config.names(config, keyword)]
 
 
+def _add_invariants_of_specs(
+    formulas: Formulas, source: Source, config: str, file: Path, libraries: Sequence[Path]
+) -> None:
+    """Record in `formulas` the invariants that the .cfg beside an imported spec has, and the trace's own omits.
+
+    They are a limit if the trace's configuration has chosen other invariants. Otherwise they prevent acceptance.
+    """
+    own = source.used_by(each.name for each in _named(source, config, "INVARIANT", "PROPERTY"))
+    known = {*map(ex.spelling, own), *tlc_config.intended(config)}
+    has_chosen = any(keyword == "INVARIANT" and name != "CHECK_DEADLOCK" for keyword, name, _ in formulas.kept)
+    for spec in sorted(source.texts.keys() - {file.stem}):
+        beside = (folder / f"{spec}.cfg" for folder in (file.parent, *libraries))
+        if not (other := next(filter(Path.is_file, beside), None)):
+            continue
+        missing = [name for name in tlc_config.names(tlc_config.read(other), "INVARIANT") if name not in known]
+        if has_chosen:
+            formulas.set_aside |= dict.fromkeys(missing, f"only {other.name} lists it")
+        elif missing:
+            findings = {
+                name: f"the invariant {name} of {other} is not in the trace's configuration" for name in missing
+            }
+            formulas.undecided.append(tlc_config.unless_intended(findings))
+
+
 def _counting_levels(
     source: Source, config: str, init: Sequence[Expression], step: Expression
 ) -> tuple[list[Expression], Expression]:
@@ -180,10 +241,10 @@ def _counting_levels(
 
 def _substituted(source: Source, config: str) -> Source:
     """Return a source in which an overridden definition has its replacement's body. In an instance, it has none."""
-    assignments = tlc_config.assignments(config)
-    definitions, levels = dict(source.without(assignments).definitions), dict(source.levels)
-    for name, assigned in assignments.items():
-        if assigned.startswith("<-") and (other := re.sub(r"<- ?(\[.*\])? ?", "", assigned)) in source.definitions:
+    definitions, levels = dict(source.without(tlc_config.assignments(config)).definitions), dict(source.levels)
+    for name, _, sign, module, other in tlc_config.constants(config):
+        is_visible = not module or (name in source.definitions and source.definitions[name].module == module)
+        if sign == "<-" and other in source.definitions and is_visible:
             definitions[name] = msgspec.structs.replace(source.definitions[other], name=name)
             levels[name] = source.levels[other]
     return replace(source, definitions=definitions, levels=levels)
@@ -192,9 +253,6 @@ def _substituted(source: Source, config: str) -> Source:
 def _specification(source: Source, config: str, file: Path) -> tuple[Sequence[Expression], Expression]:
     """Return the conjuncts of the initial predicate, and the next-state relation."""
     init, step, whole = (_named(source, config, keyword) for keyword in ("INIT", "NEXT", "SPECIFICATION"))
-    for each in (*init, *step, *_named(source, config, *KEYWORDS)):
-        if each.name not in source.levels:
-            raise CannotCheck(f"{file}: names {each.name}, which the module does not define")
     if init and step:
         return init, step[0]
     if whole and (found := temporal.split(source, whole[0])) and found.next:

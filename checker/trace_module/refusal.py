@@ -13,7 +13,7 @@ from checker.replay import probe
 from checker.replay.evaluate import Evaluated
 from checker.replay.explain import CAUSES_MAX, NOT_A_STEP, condition_lines, titled
 from checker.tla import expression as ex
-from checker.tla import tla_source, tla_value
+from checker.tla import tla_source, tla_value, tlc_config
 from checker.tla.expression import Expression, Kind, canonical
 from checker.tla.literals import as_json
 from checker.tla.printer import Printer
@@ -96,7 +96,9 @@ class _EventCopy(probe.InstrumentedCopy):
     """An instrumented copy of those parts of a next-state relation that may consume one kind of event."""
 
     def __init__(self, module: TraceModule, kind: str, others: Collection[str], *, is_thorough: bool) -> None:
-        super().__init__(module.source, frozenset(), is_thorough=is_thorough)
+        definitions = module.source.definitions.items()
+        called = frozenset(name for name, each in definitions if module.replacements.misapplied_in(each.body))
+        super().__init__(module.source, called, is_thorough=is_thorough)
         self._position = set(module.position_variables)
         self._kind, self._others = kind, others
 
@@ -138,7 +140,10 @@ def _nearest_attempt(
         if result.error is None:
             if states := probe.dead_ends(result.printed).get(1):
                 return probe.nearest_attempt(presenter, copy, states)
-            return Evaluated(reason="a step consumes it, but breaks a constraint or does not lead to the final state")
+            names = dict.fromkeys(name for keyword, name, _ in module.formulas.kept if keyword == "CONSTRAINT")
+            constraints = " or ".join([*names, *tlc_config.names(module.config, "ACTION_CONSTRAINT")])
+            breaks = f"breaks the constraint {constraints} or " if constraints else ""
+            return Evaluated(reason=f"a step consumes it, but {breaks}does not lead to the final state")
     return Evaluated(note=f"TLC could not look into the action: {result.error}")
 
 

@@ -17,6 +17,7 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.tla import counterexample, tlc_config
+from checker.tla.expression import Level
 from checker.tla.literals import literal
 from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
@@ -195,7 +196,7 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
         length=length,
         events=events,
         refused_at=refused_at and min(refused_at, length),
-        broken=result.violated and names.get(result.violated, result.violated),
+        broken=result.violated and names.get(result.violated, " or ".join(module.properties) or result.violated),
         mismatch=misfit,
         state={name: text for name, text in (states[-1] if states else {}).items() if name not in (POSITION, NOTES)},
         notes=next(iter(ends.values()), "{}"),
@@ -223,10 +224,13 @@ def _view(module: TraceModule) -> list[str]:
 
 
 def _formulas(module: TraceModule) -> dict[str, tuple[str, str, str]]:
-    """Return the keyword, the original name and the text of each conjunct, by the name of a generated definition."""
+    """Return the keyword, the original name and the text of each formula, by the name of a generated definition."""
     formulas = {}
     for number, (keyword, name, formula) in enumerate(module.formulas.kept):
-        # TLC reports a constant invariant as a mistake in the configuration, and not as a violation.
-        of_state = "" if keyword == "PROPERTY" else f"{POSITION} = {POSITION} /\\ "
-        formulas[f"Formula{number}__"] = keyword, name, of_state + module.source.printer.operand(formula)
+        text = module.source.printer.operand(formula)
+        if keyword != "PROPERTY":  # TLC reports a constant invariant as a mistake in the configuration
+            text = f"{POSITION} = {POSITION} /\\ {text}"
+        elif formula.level < Level.TEMPORAL:  # TLC would split the formula, and report the name of a part
+            text = f"IF {text} THEN TRUE ELSE FALSE"
+        formulas[f"Formula{number}__"] = keyword, name, text
     return formulas

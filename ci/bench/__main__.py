@@ -22,6 +22,7 @@ BENCHMARKS = {
     "shrinking": "shrinking:main",
     "healing": "healing:main",
     "origin": "origin:main",
+    "origin_cost": "origin:cost",
     "cache": "cache.peers:main",
     "cache_jobs": "cache.jobs:main",
     "cache_uplink": "cache.uplink:main",

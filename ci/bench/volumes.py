@@ -8,7 +8,7 @@ and synced beforehand, so a flush allocates nothing, which is their best case. s
 same three nodes as a volume, and is exported by nbdkit. It writes through, because its cache ignores flushes.
 
 In the environment, `PEERS=qemu-nbd` leaves out the other two servers, `SNAPSHOTS=0` leaves out the snapshots, and
-`BOOT=1` also times the boot of a Linux guest.
+`BOOT=1` also times the boot of a Linux guest. The volumes have their write cache on, unless `WRITE_THROUGH=1` is set.
 """
 
 import asyncio
@@ -178,6 +178,8 @@ def main() -> None:
         clusters = {"1 node": one, "3 nodes": three}
         for nodes in clusters.values():
             nodes.do(f"volumes create bench {SIZE_BYTES}")
+            if not os.environ.get("WRITE_THROUGH"):  # The other servers have a write cache, too.
+                nodes.do("volumes set bench --no-write-through")
             # An idle client keeps the volume attached, as its host would. Detaching would disturb the next run.
             stack.enter_context(started(f"qemu-io -f raw {nodes.nbd('bench')}"))
         uris = {name: nodes.nbd("bench") for name, nodes in clusters.items()}

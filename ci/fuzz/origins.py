@@ -59,11 +59,6 @@ _READS: Final[Sequence[tuple[_Read, bytes]]] = (
     (lambda _, s3: s3.get_tags("k"), b"200\n\n<T><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></T>"),
     (lambda _, s3: s3.get_versioning(), b'200\n\n<!DOCTYPE V [<!ENTITY a "Enabled">]><V><Status>&a;</Status></V>'),
     (lambda _, s3: s3.complete_upload("k", "u", [], OriginCondition()), b"200\n\n<Result><ETag>e</ETag></Result>"),
-    (
-        lambda _, s3: s3.get_noncurrent_rules(),
-        b"200\n\n<L><Rule><Status>Enabled</Status><Filter><Prefix>a</Prefix></Filter><NoncurrentVersionExpiration/>"
-        b"<Expiration><Date>2030-01-01T00:00:00Z</Date><Days>1</Days></Expiration></Rule></L>",
-    ),
 )
 """The readers of responses, each with an example of its response."""
 OF_RESPONSES: Final = tuple(bytes([at]) + example for at, (_, example) in enumerate(_READS))

@@ -29,13 +29,14 @@ def decode(data: bytes) -> None:
         InvalidArgument: The mask loses too many shards.
     """
     name, _, file = data.partition(b" ")
-    shard.seal_of(name.decode(errors="replace"), [file])
+    shard.seal_of(name.decode(errors="backslashreplace"), [file])
     with suppress(ChecksumMismatch):
-        assert b"".join(shard.parse(name.decode(errors="replace"), file).chunks()) == file
+        assert b"".join(shard.parse(name.decode(errors="backslashreplace"), file).chunks()) == file
     if len(data) > 3:
         code, lost, body = _CODES[data[0] % len(_CODES)], int.from_bytes(data[1:3], "little"), data[3:]
         shards, every = shard.split(PartRef(sha256([body]), len(body), code), [body]), range(code.width)
         chosen = sources(code, every, [index for index in every if not lost >> index & 1])
         if not chosen:
             raise InvalidArgument("too many shards are lost")
-        assert shard.rebuilt([shards[index] for index in chosen], every) == shards
+        pieces = {index: shard.Piece(shards[index].digests, bytes(shards[index].content)) for index in chosen}
+        assert shard.rebuilt(shards[0].stripe, pieces, every) == shards

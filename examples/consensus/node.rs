@@ -7,12 +7,12 @@ mod amberio_trace;
 mod wire;
 
 use amberio_trace::{Field, Trace};
-use std::collections::{hash_map::RandomState, BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, Hasher};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Result, Write};
 use std::time::{Duration, Instant};
 use std::{env, fs, net::TcpStream, path::PathBuf, sync::mpsc::SyncSender};
-use wire::{answer, decode_log, encode_log, Entry, Message};
+use wire::{Entry, Message, answer, decode_log, encode_log};
 
 const HEARTBEAT: Duration = Duration::from_millis(150);
 const ELECTION_MS: u64 = 600;
@@ -201,7 +201,7 @@ impl Node {
 }
 
 fn election_deadline() -> Instant {
-    Instant::now() + Duration::from_millis(ELECTION_MS + RandomState::new().build_hasher().finish() % ELECTION_MS)
+    Instant::now() + Duration::from_millis(ELECTION_MS + RandomState::new().hash_one(()) % ELECTION_MS)
 }
 
 fn main() -> Result<()> {

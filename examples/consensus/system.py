@@ -42,9 +42,9 @@ class Consensus(System):
         if self.options["bug"] not in BUGS:
             raise HarnessError(f"bug is {self.options['bug']!r}; use {' or '.join(BUGS)}")
         if shutil.which("rustc") is None:
-            raise HarnessError("rustc is not installed; on Debian: apt-get install rustc")
+            raise HarnessError("rustc is not installed; install Rust 1.100 or later with rustup")
         if not self.program.exists():
-            command = ["rustc", "--edition=2021", str(self.folder / "node.rs"), "-o", str(self.program)]
+            command = ["rustc", "--edition=2024", str(self.folder / "node.rs"), "-o", str(self.program)]
             built = subprocess.run(command, capture_output=True, text=True)
             if built.returncode != 0:
                 raise HarnessError(f"node.rs does not compile:\n{built.stderr}")

@@ -1,10 +1,10 @@
 //! Lines of text over TCP; no protocol logic. A client sends `KEY=VALUE` to write or `KEY` to read, without spaces.
 
-use crate::amberio_trace::{object, Json};
+use crate::amberio_trace::{Json, object};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Result, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::mpsc::{sync_channel, Receiver, SyncSender};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::spawn;
 
 const QUEUE_LINES: usize = 64;

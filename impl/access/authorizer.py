@@ -9,9 +9,11 @@ Both call the evaluator (evaluator.py), and add these rules:
    and delete the policy itself, so that no bucket is locked forever.
 4. ACLs apply unless the bucket's ownership controls disable them. Public ACLs apply unless public access is blocked.
 5. The cluster itself, which is the resource of `admin:` actions, belongs to the accounts that have only root keys.
+6. A session that was lent to another caller allows nothing that this borrower may no longer do (`Loan`).
+7. A bucket's restrictions override every grant. They do not apply to the bucket's owner or to root keys.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, Generic, Protocol, TypeVar
 
 import msgspec
@@ -36,8 +38,10 @@ from impl.access.policy.conditions import VALUE_CHARS_MAX, PolicyCondition
 from impl.access.policy.statements import SILENT
 from impl.access.policy_conditions import Context, RequestProperties, context, of_tags
 from impl.access.principal import Principal
+from impl.access.restrictions import Restriction, is_among
 from impl.base.s3_errors import AccessDenied, InvalidRequest
 
+PAYER: Final = "x-amz-request-payer"
 _NOTHING_KNOWN: Final[Context] = {}
 
 
@@ -60,6 +64,8 @@ class ProtectedBucket(Protocol):
     def has_acls(self) -> bool: ...
     @property
     def blocked(self) -> PublicAccessBlockConfiguration: ...
+    @property
+    def restrictions(self) -> tuple[Restriction, ...]: ...
 
 
 B = TypeVar("B", bound=ProtectedBucket)
@@ -90,6 +96,21 @@ def check_owner(header: str, expected: str | None, owner: str) -> None:
     """
     if expected is not None and expected not in (owner, canonical_user_id(owner), account_id(owner)):
         raise AccessDenied(f"Access Denied: {header} is {expected[:128]}, who is not the owner")
+
+
+def check_payer(identity: Identity, owner: str, payer: str | None) -> bool:
+    """Return whether a caller pays for a request to a Requester Pays bucket of the account `owner`.
+
+    Nobody is billed, but callers other than the owner and root keys must agree to pay, as in S3.
+
+    Raises:
+        AccessDenied: The caller must pay, but is anonymous, or `payer`, the value of the header PAYER, does not agree.
+    """
+    if identity.root or identity.owner == owner:
+        return False
+    if identity.anonymous or (payer or "").lower() != "requester":
+        raise AccessDenied(f"Requesters pay for this bucket: sign the request, and send {PAYER}: requester.")
+    return True
 
 
 def request_of(
@@ -145,8 +166,10 @@ class Authorizer(Generic[B]):
         self._properties = properties
         self._by_action: dict[str, tuple[Context, dict[PolicyCondition, bool]]] = {}
         self._waived: tuple[str, ...] = ()
+        self._borrower_may: Callable[[str, str | None], bool] | None = None
         self._is_own = self._principal.account == bucket.owner != ""
         self._policy = None if may_all else bucket.policy
+        self._restrictions = () if may_all else bucket.restrictions
 
     def may(
         self, action: str, key: str | None = None, version_id: str | None = None, if_match: str | None = None
@@ -196,7 +219,14 @@ class Authorizer(Generic[B]):
         )
         by_acl = SILENT if stored is None and self.bucket.acl is PRIVATE else self._by_acl(action, stored)
         only_denies = policy is not None and self.bucket.blocked.restrict_public_buckets and policy.is_public
-        return evaluate(principal, request, Protection(self._is_own, policy, by_acl, False, only_denies))
+        verdict = evaluate(principal, request, Protection(self._is_own, policy, by_acl, False, only_denies))
+        if self._restrictions and (restriction := self._restriction_of(action, key)):
+            return Evaluation("explicitDeny", request, why=f"data filter {restriction.id} denies it")
+        if principal.loan is not None and verdict:
+            self._borrower_may = self._borrower_may or principal.loan.allowing(self._properties)
+            if not self._borrower_may(action, key):
+                return Evaluation("explicitDeny", request, why="the caller who was given the session may not do it")
+        return verdict
 
     def require(
         self,
@@ -238,6 +268,7 @@ class Authorizer(Generic[B]):
     def add_parameters(self, parameters: Context) -> None:
         """Add values of condition keys for all later checks, such as values read from the body or a register."""
         self._properties, self._by_action = self._properties.with_parameters(parameters), {}
+        self._borrower_may = None
 
     def waive(self, prefixes: tuple[str, ...]) -> None:
         """Decide all later conditions on keys with these prefixes in the client's favour.
@@ -246,6 +277,13 @@ class Authorizer(Generic[B]):
         """
         self._waived = prefixes
 
+    def ignore_restrictions(self, table: str | None = None) -> None:
+        """Make all later checks ignore the bucket's restrictions, or only those of the table with this id.
+
+        This is safe only for a request that shows neither the closed objects nor their keys.
+        """
+        self._restrictions = tuple(each for each in self._restrictions if table not in (None, each.table))
+
     def require_to_see_absence(self, key: str | None) -> None:
         """Raise `AccessDenied` unless the client may learn that an object does not exist.
 
@@ -253,7 +291,10 @@ class Authorizer(Generic[B]):
         """
         if not self.may_all:
             listing = msgspec.structs.replace(self._properties, parameters={} if key is None else {"s3:prefix": key})
-            Authorizer(self._identity, self.bucket, listing, may_all=False).require("s3:ListBucket")
+            lister = Authorizer(self._identity, self.bucket, listing, may_all=False)
+            if self._restrictions and (key is None or not self._restriction_of("s3:GetObject", key)):
+                lister.ignore_restrictions()
+            lister.require("s3:ListBucket")
 
     @property
     def is_named_by_policy(self) -> bool:
@@ -269,6 +310,14 @@ class Authorizer(Generic[B]):
         if self.may_all or self._is_own or principal.is_root or any(self._by_acl(one, None) for one in actions):
             return True
         return self._policy is not None and self._policy.could_allow(actions, principal.names | principal.account_names)
+
+    def _restriction_of(self, action: str, key: str | None) -> Restriction | None:
+        """Return a restriction that denies the client an action, or None if there is none."""
+        principal, parameters = self._principal, self._properties.parameters
+        if (self._is_own or principal.is_root) and principal.stands_for_account:
+            return None
+        covering = (each for each in self._restrictions if each.covers(action, key, parameters))
+        return next((each for each in covering if is_among(principal, each.principals)), None)
 
     def _known(
         self, action: str, version_id: str | None, if_match: str | None, stored: StoredObject | None

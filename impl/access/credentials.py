@@ -6,6 +6,7 @@
         name: backup       # the account that the key belongs to; the access key id if left out
         root: true         # may do everything, whatever a bucket's policy says; false if left out
         token: bP8...      # for clients that cannot sign: Authorization: Bearer bP8...; none if left out
+        inherit: true      # takes over a former account of this name; false if left out
 
 Buckets belong to accounts, not to keys. To replace a key, add another with the same name, and remove the first later.
 
@@ -14,23 +15,23 @@ secret, and no repr shows a secret.
 """
 
 import hashlib
-from collections.abc import Iterable
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Final
 
 import msgspec
 
 from impl.access.names import account_id
-from impl.access.principal import NOBODY, Principal, of_account
+from impl.access.principal import NOBODY, Loan, Principal, of_account
 from impl.base.errors import ConfigError
+from impl.base.text import read_text
 from impl.config.schema import Match, Section, read
 from impl.config.source import HIDDEN, Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.host.private_files import exposed_mode
 
 KEYS_MAX: Final = 10_000
-FILE_BYTES_MAX: Final = 8 * 1024 * 1024
 _NAME_CHARACTERS: Final = "letters, digits or any of _.+@-, a letter or digit first"
 ACCESS_KEY_ID: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{2,127}", f"use 3 to 128 {_NAME_CHARACTERS}")
 NAME: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{0,127}", f"use 1 to 128 {_NAME_CHARACTERS}")
@@ -88,23 +89,42 @@ ANONYMOUS: Final = Identity("", "anonymous")
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """The identity of an access key, with its secret and its bearer token ("" if none). The repr omits both."""
+    """The identity of an access key, with its secret and its bearer token ("" if none). The repr omits both.
+
+    `inherits` says that the key may take over a former account with its name.
+    """
 
     identity: Identity
     secret: str = field(repr=False)
     token: str = field(default="", repr=False)
+    inherits: bool = False
+
+    def with_loan(self, loan: Loan) -> "Credential":
+        """Return the credential of a session, limited by the rights of the caller to whom the session was lent."""
+        principal = replace(self.identity.principal, loan=loan)
+        return replace(self, identity=msgspec.structs.replace(self.identity, issued=principal))
 
 
 class Credentials:
     """An immutable table of the access keys in a credentials file, with lookups by key id, token and account."""
 
-    def __init__(self, credentials: Iterable[Credential]) -> None:
+    def __init__(self, credentials: Iterable[Credential], ordinary: frozenset[str] = frozenset()) -> None:
+        """Create the table.
+
+        An account that has only root keys is an operator. `ordinary` names the accounts that must not become operators
+        in this way, because their other keys were dropped from the table.
+        """
         self._by_id = {credential.identity.access_key_id: credential for credential in credentials}
         # by digest: the time to look up a raw token would reveal how much of it matches an existing one
         self._by_token = {_digest(one.token): one for one in self._by_id.values() if one.token}
         self._accounts = frozenset(credential.identity.name for credential in self._by_id.values())
         self._names_by_id = {account_id(name): name for name in self._accounts}
-        self._ordinary = frozenset(identity.name for identity in self.identities() if not identity.root)
+        self._ordinary = ordinary.union(identity.name for identity in self.identities() if not identity.root)
+        self.heirs = frozenset(one.identity.name for one in self._by_id.values() if one.inherits)
+        """The names of the accounts that may take over a former account."""
+
+    def __iter__(self) -> Iterator[Credential]:
+        return iter(self._by_id.values())
 
     def __len__(self) -> int:
         return len(self._by_id)
@@ -152,6 +172,21 @@ class Credentials:
             for key_id, one in self._by_id.items()
         ]
 
+    def still_in(self, file: Path) -> "Credentials":
+        """Return the keys that a credentials file still lists unchanged, whatever errors the file has otherwise.
+
+        No account gains a right by losing a key. If the file has no readable list of keys, all keys are returned.
+        """
+        try:
+            entries = _parse(file).get("keys")
+        except ConfigError:
+            return self
+        if not isinstance(entries, list):
+            return self
+        listed = [each for each in entries if isinstance(each, dict)]
+        kept = (key for each in listed if (key := self.find(str(each.get("access_key_id")))) and _lists(each, key))
+        return Credentials(kept, self._ordinary)
+
     def identities(self) -> tuple[Identity, ...]:
         """Return the identities of all keys, in the order of the file."""
         return tuple(credential.identity for credential in self._by_id.values())
@@ -181,6 +216,7 @@ class _KeyEntry(Section, frozen=True):
     name: Annotated[str, NAME] = ""
     root: bool = False
     token: Annotated[str, TOKEN] = ""
+    inherit: bool = False
 
 
 class _KeysFile(Section, frozen=True):
@@ -202,7 +238,9 @@ def load(file: Path) -> Credentials:
         root.error("keys", HIDDEN, f"there are {len(listed)} keys; use at most {KEYS_MAX}")
         errors.raise_any()
     credentials = [
-        Credential(Identity(key.access_key_id, key.name or key.access_key_id, key.root), key.secret, key.token)
+        Credential(
+            Identity(key.access_key_id, key.name or key.access_key_id, key.root), key.secret, key.token, key.inherit
+        )
         for key in read(_KeysFile, root).keys
     ]
     _refuse_repeated(root, credentials)
@@ -217,20 +255,23 @@ def _refuse_exposed(file: Path) -> None:
 
 def _parse(file: Path) -> dict[object, object]:
     try:
-        if file.stat().st_size > FILE_BYTES_MAX:
-            raise ConfigError(f"{file}: more than {FILE_BYTES_MAX} bytes; this is not a credentials file")
-        tree = read_yaml(file.read_text(encoding="utf-8"))
+        tree = read_yaml(read_text(file))
     except FileNotFoundError:
         raise ConfigError(f"{file}: no such file; give the path of a credentials file") from None
     except OSError as error:
         raise ConfigError(f"{file}: cannot be read: {error}") from None
-    except UnicodeDecodeError as error:
-        raise ConfigError(f"{file}: not valid UTF-8 at byte {error.start}") from None
     except BadYaml as error:
-        raise ConfigError(f"{file}: {error.reason}; the text is not shown, it may hold secrets") from None
+        raise ConfigError(f"{file}: {error}") from None
     if not isinstance(tree, dict):
         raise ConfigError(f"{file}: must be a mapping with the key keys: a list of access_key_id and secret")
     return tree
+
+
+def _lists(entry: dict[object, object], key: Credential) -> bool:
+    """Return whether an unchecked entry of a credentials file gives a key the secrets and rights that it has."""
+    name = entry.get("name") or key.identity.access_key_id
+    found = entry.get("secret"), entry.get("token") or "", name, entry.get("root") or False
+    return found == (key.secret, key.token, key.identity.name, key.identity.root)
 
 
 def _refuse_repeated(root: Source, credentials: list[Credential]) -> None:

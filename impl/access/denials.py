@@ -68,12 +68,12 @@ def open_reference(keys: MasterKeys, reference: str) -> Denial:
         BadSeal: The reference is malformed or was altered.
         KeyUnavailable: `keys` lacks the master key that sealed the reference.
     """
-    return Denial(*keys.open(reference, _PURPOSE).rstrip().decode(errors="ignore").split("\n"))
+    return Denial(*keys.open(reference, _PURPOSE).rstrip().decode(errors="backslashreplace").split("\n"))
 
 
 def _packed(denial: Denial) -> bytes:
     """Encode a denial in exactly `DENIAL_BYTES`, by padding it or by shortening its longest fields in the middle."""
-    fields = [field.replace("\n", " ").encode(errors="replace") for field in msgspec.structs.astuple(denial)]
+    fields = [field.replace("\n", " ").encode(errors="backslashreplace") for field in msgspec.structs.astuple(denial)]
     while len(packed := b"\n".join(fields)) > DENIAL_BYTES:
         longest = max(fields, key=len)
         kept = min(len(longest), DENIAL_BYTES) * 2 // 5

@@ -19,16 +19,29 @@ def read(file: Path | None) -> Credentials | None:
 class KeysFile:
     """The watcher of the credentials file, which holds the current keys in `ring`.
 
-    The constructor reads the file, and raises `ConfigError` if it is invalid.
+    The ring is empty until the first call of `take_over`. Read the file only after creating the watcher, so that no
+    change is missed.
     """
 
     def __init__(self, file: Path | None) -> None:
         self._stamp = _stamp(file)
-        self.ring = KeyRing(read(file))
+        self.ring = KeyRing()
 
     def take_over(self, keys: Credentials | None) -> None:
         """Replace the current keys with newly loaded ones. None means that there is no credentials file."""
         self.ring.replace(keys)
+
+    async def revoke_unlisted(self, file: Path | None) -> list[str]:
+        """Drop the keys that a refused file no longer lists, and return their ids.
+
+        An error elsewhere in the file thus delays no revocation.
+        """
+        keys = self.ring.keys
+        kept = keys if file is None else await in_control_thread(lambda: keys.still_in(file))
+        if len(kept) == len(keys) or self.ring.keys is not keys:  # A reload may have succeeded in the meantime.
+            return []
+        self.ring.replace(kept)
+        return [each.access_key_id for each in keys.identities() if kept.find(each.access_key_id) is None]
 
     async def run_pass(self, file: Path | None, reload: Callable[[], Awaitable[object]]) -> None:
         """Call `reload` if the credentials file has changed since the last call. A background task repeats this.

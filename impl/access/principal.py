@@ -1,17 +1,19 @@
 """A caller as the evaluator sees it: its names, its policies, and the limits on them. Pure."""
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
 from impl.access.names import account_id, canonical_user_id, iam_arn, names_of_account
 from impl.access.policy import Policy
-from impl.access.policy_conditions import Context
+from impl.access.policy_conditions import Context, RequestProperties
 from impl.base.memoize import memoize
 
 BOUNDARY: Final = "permissions boundary"
+SESSION_POLICY: Final = "session policy"
 Bindings = tuple[tuple[str, str], ...]
 """The (ARN, unique id) of each user and role in a policy when it was stored (impl/access/iam/bindings.py)."""
 
@@ -26,6 +28,38 @@ class Limit(msgspec.Struct, frozen=True):
     policies: tuple[Policy, ...]
 
 
+class Loan(Protocol):
+    """The current rights of a borrower: a caller to whom a component has handed a session of another caller's key.
+
+    A loan grants nothing. The session's requests in a bucket are refused unless the loan allows them, too.
+    """
+
+    @property
+    def rights(self) -> object:
+        """An opaque value that changes whenever anything changes that affects the decisions of `allowing`."""
+
+    def allowing(self, properties: RequestProperties) -> Callable[[str, str | None], bool]:
+        """Return a function that says whether the borrower may take an S3 action on a key (None for the bucket)."""
+
+
+LookUpLoan = Callable[[bytes], Awaitable[Loan]]
+"""A function that returns a borrower's current rights, given `IamSession.loan`, or raises InvalidToken."""
+
+
+@dataclass(frozen=True)
+class UncheckedLoan:
+    """A loan whose `terms` have not been looked up, and which therefore allows nothing."""
+
+    terms: bytes
+
+    @property
+    def rights(self) -> object:
+        return self.terms
+
+    def allowing(self, properties: RequestProperties) -> Callable[[str, str | None], bool]:
+        return lambda action, key: False
+
+
 @dataclass(frozen=True, eq=False)
 class Principal:
     """A caller as the policy evaluator sees it: an account, a user, a session, a service or an anonymous client.
@@ -38,6 +72,7 @@ class Principal:
         limits: The permissions boundary and the policies of the session or key, which only restrict.
         is_root: Whether the caller derives from a root key, and so is restricted only by `limits`.
         is_operator: Whether `admin:` actions can be granted to the caller.
+        loan: The borrower's rights if the caller's session was lent to another caller, and otherwise None.
     """
 
     account: str
@@ -48,6 +83,7 @@ class Principal:
     limits: tuple[Limit, ...] = ()
     is_root: bool = False
     is_operator: bool = False
+    loan: Loan | None = None
 
     @cached_property
     def account_names(self) -> frozenset[str]:
@@ -67,12 +103,21 @@ class Principal:
     @property
     def rights(self) -> object:
         """An opaque value that changes whenever anything about the caller changes that affects access decisions."""
-        return self.names, self.context, self.policies, self.limits, self.is_root, self.is_operator
+        lent = None if self.loan is None else self.loan.rights
+        return self.names, self.context, self.policies, self.limits, self.is_root, self.is_operator, lent
 
     @property
     def is_account(self) -> bool:
         """Whether the caller acts as its account itself, without any policies or limits. Also true if anonymous."""
         return self.policies is None and not self.limits
+
+    @property
+    def stands_for_account(self) -> bool:
+        """Whether the caller is an unrestricted key of an account itself, or a session that was vended from one.
+
+        This is false for the sessions of federated users, which are meant for somebody else.
+        """
+        return self.arn == iam_arn(self.account, "root") and all(each.kind == SESSION_POLICY for each in self.limits)
 
     @property
     def narrowing(self) -> tuple[Limit, ...]:

@@ -139,14 +139,22 @@ class BackgroundTask(Job):
                 await asyncio.sleep(FAILED_WAIT_S)
 
     async def _survive(self, step: Callable[[], Awaitable[object]]) -> bool:
-        """Run a pass or a wait, log any error, and return whether it succeeded. Only `close` can end the task."""
+        """Run a pass or a wait, log any error, and return whether it succeeded.
+
+        Only `close` or a cancellation of the task itself ends the task. The cancellation of something that a pass
+        awaits is an error like any other.
+        """
+        assert self._task is not None
+        if self._is_closing:  # the previous step has lost the cancellation
+            raise asyncio.CancelledError
+        earlier = self._task.cancelling()  # Before Python 3.13, a failed TaskGroup can leave this count raised.
         try:
             await step()
         except AmberioError as error:
             self.errors += 1
             log.warning("background pass failed", task=self.name, reason=str(error))
         except (Exception, asyncio.CancelledError) as error:
-            if isinstance(error, asyncio.CancelledError) and self._is_closing:
+            if isinstance(error, asyncio.CancelledError) and (self._is_closing or self._task.cancelling() > earlier):
                 raise
             self.errors += 1
             log.error("unexpected error in a background pass", task=self.name, error=repr(error))

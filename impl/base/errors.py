@@ -301,6 +301,17 @@ class NotShipped(OutcomeUnknown):
     remedy = "Use another key, or have an operator see why the origin refuses it ([origin](../operate/origins.md))."
 
 
+class NotSaved(OutcomeUnknown):
+    """The change of settings is in effect, but is not saved at the origin yet, so a recovery could undo it.
+
+    Only a site with a write-through origin sends this error. The status is one that clients do not retry automatically,
+    because a retry would make the change twice.
+    """
+
+    code, status, retry_after_s = "NotSaved", 424, None
+    remedy = "Repair the origin, which then [gets the change](../operate/recovery.md#what-waits-for-it)."
+
+
 class OriginConflict(OutcomeUnknown):
     """Another writer has replaced the object at the bucket's exclusive origin. That writer's object is kept.
 

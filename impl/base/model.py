@@ -7,10 +7,13 @@ terms are those of `spec/register/Register.tla`.
 import posixpath
 import unicodedata
 from collections.abc import AsyncIterator, Callable, Container, Iterable
+from enum import IntEnum
 from typing import Final, Literal
 
 import msgspec
 import xxhash
+
+from impl.base.text_limits import nfc
 
 DiskStatus = Literal["healthy", "full", "failed"]
 TOTAL_SLOTS: Final = 2048
@@ -33,6 +36,8 @@ UPLOADS_START: Final = SYSTEM_START + "u/"
 """The prefix of registers of unfinished uploads."""
 UPLOAD_PARTS_START: Final = SYSTEM_START + "p/"
 """The prefix of registers that name the parts of an upload, in the slot of its object."""
+QUOTAS_START: Final = SYSTEM_START + "q/"
+"""The prefix of the registers through which the nodes divide the free quotas of buckets."""
 STAGED_START: Final = SYSTEM_START + "staged/"
 """The prefix of registers that record unfinished uploads to origins."""
 VOLUMES_START: Final = SYSTEM_START + "v/"
@@ -51,6 +56,8 @@ SHARES_START: Final = SYSTEM_START + "sharing/"
 """The prefix of the shares and recipients of Delta Sharing."""
 VERSIONS_START: Final = SYSTEM_START + "n/"
 """The prefix of the registers of single versions, each in the slot of its object (impl/protocol/versions.py)."""
+KEPT_START: Final = SYSTEM_START + "k/"
+"""The prefix of the registers of spilled kept heads, each in the slot of its object (impl/protocol/order.py)."""
 LOGS_START: Final = SYSTEM_START + "logs/"
 """The prefix of registers that record the `log.name` of each log in which the cluster has had a bucket."""
 
@@ -311,6 +318,45 @@ class Lineage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     has_returned: bool = False
 
 
+class Rank(IntEnum):
+    """How much later changes depend on a queued write. A barrier waits for the writes of some rank and above."""
+
+    REMOVAL = 0
+    OTHER = 1
+    """A write that was not acknowledged in write-back mode, or the record of a version."""
+    OVERWRITE = 2
+    NEW_KEY = 3
+
+
+class Order(msgspec.Struct, frozen=True, array_like=True, gc=False, omit_defaults=True):
+    """The place of a write in the order in which its bucket's writes are shipped (impl/protocol/order.py).
+
+    Attributes:
+        stamp: The logical time of the write.
+        since: The stamp of the oldest queued write for which this one stands in, or else its own.
+        since_ms: The time of that write, for reporting the lag.
+        awaits: The lowest rank of the earlier writes that must be shipped first, or None if the write does not wait.
+        is_exact: Whether `stamp` is above the stamps of all earlier writes.
+        is_merged: Whether the write has replaced a queued one that is not kept.
+        is_sealed: Whether the head is kept if it is replaced, because a shipper has begun with it.
+        is_given_up: Whether this is only the placeholder of a head that the origin has refused.
+        is_spilled: Whether this is the stub of kept heads that have their own registers.
+        spilled_bytes: The total size of those heads.
+    """
+
+    stamp: int
+    since: int
+    since_ms: int
+    rank: Rank
+    awaits: Rank | None
+    is_exact: bool = False
+    is_merged: bool = False
+    is_sealed: bool = False
+    is_given_up: bool = False
+    is_spilled: bool = False
+    spilled_bytes: int = 0
+
+
 class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The current metadata record of a path, which is the value on which its replicas agree (spec: Heads.tla).
 
@@ -334,6 +380,8 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
         blind_since: The register's first generation, if no client knew the origin's content at that time and nothing
             has been admitted since. Otherwise 0. Later heads inherit it.
         index: If set, further versions may be in registers of their own (impl/node/versions/reading.py).
+        order: The place of the head in the order of shipping; see `order_of` in impl/protocol/order.py.
+        kept: The replaced heads that must be shipped before this one, oldest first. Clients do not see them.
     """
 
     generation: int
@@ -357,6 +405,8 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     lineage: Lineage | None = None
     is_indexed: bool = False
     index: VersionIndex | None = None
+    order: Order | None = None
+    kept: "tuple[Head, ...]" = ()
 
     @property
     def current(self) -> Version | None:
@@ -384,6 +434,23 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return self.older if current is None else (*self.older, current)
 
     @property
+    def bodies(self) -> "tuple[Version | Head, ...]":
+        """Everything in the head that may have a body or parts: the kept heads, and then the versions."""
+        return (*self.kept, *self.versions)
+
+    @property
+    def names_parts(self) -> bool:
+        """Whether any of the head's `bodies` refers to parts."""
+        return bool(self.parts) or any(each.parts for each in self.older) or any(each.parts for each in self.kept)
+
+    @property
+    def queued_bytes(self) -> int:
+        """The size of the object, together with the sizes of the heads that are kept for shipping."""
+        if not self.kept:
+            return self.size_bytes
+        return self.size_bytes + sum((each.order and each.order.spilled_bytes) or each.size_bytes for each in self.kept)
+
+    @property
     def modified_ms(self) -> int:
         """The Last-Modified time that clients see. For an S3 replica, this is the time of its source."""
         return int((self.version and attribute(self.attributes, ORIGINAL_MS)) or self.updated_at_ms)
@@ -402,7 +469,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def at(self, version_id: int) -> "Head | None":
         """Return a head in which the given version is the only one, or None if this head lacks that version."""
         if version_id == self.version and not (self.deleted and not self.marker):
-            return msgspec.structs.replace(self, older=())
+            return msgspec.structs.replace(self, older=(), kept=())
         found = next((version for version in self.older if version.id == version_id), None)
         if found is None:
             return None
@@ -505,6 +572,11 @@ class Quarantine(msgspec.Struct, frozen=True, array_like=True):
     since_ms: int
     is_dropped: bool = False
     is_conflict: bool = False
+
+    @property
+    def is_refusal(self) -> bool:
+        """Whether no decision about a conflict is open, so that a client may replace the head for good."""
+        return self.is_dropped or not self.is_conflict
 
 
 class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -613,9 +685,9 @@ NOTHING_AFTER: Final = (-1, "")
 
 
 class Unshipped(msgspec.Struct, frozen=True):
-    """A register that waits to be shipped; `since_ms` is when its head was written."""
+    """A register that waits to be shipped; `stamp` is the logical time of its oldest unshipped write."""
 
-    since_ms: int
+    stamp: int
     path: str
     slot: int
     size_bytes: int
@@ -701,7 +773,10 @@ def normalise_path(raw: str) -> str:
         PathError: The path is empty or too long, has a `.` or `..` segment or a control character, or cannot be encoded
             as UTF-8.
     """
-    path = unicodedata.normalize("NFC", raw)
+    try:
+        path = nfc(raw)
+    except ValueError as error:
+        raise PathError(f"the path is too long: {error}") from None
     path = "/".join(segment for segment in path.split("/") if segment) + ("/" if path.endswith("/") else "")
     if path in ("", "/"):
         raise PathError("the path is empty; name an object, such as photos/cat.jpg")
@@ -738,6 +813,23 @@ def version_path(path: str, version_id: int) -> str:
     return f"{versions_prefix(path)}{VERSION_ID_MAX - version_id:0{_VERSION_DIGITS}}"
 
 
+def kept_path(path: str, generation: int) -> str:
+    """Return the path of the register into which a kept head of an object is spilled."""
+    return f"{KEPT_START}{path}/{generation}"
+
+
+def kept_in(name: str) -> tuple[str, int]:
+    """Return the object's path and the generation from which `kept_path` has built a name."""
+    path, _, generation = name.removeprefix(KEPT_START).rpartition("/")
+    return path, int(generation)
+
+
+def bucket_of(path: str) -> str:
+    """Return the first segment of the path of an object or its version, or "" if there is only one segment."""
+    bucket, slash, _ = object_of(path).partition("/")
+    return bucket if slash else ""
+
+
 def is_version(path: str) -> bool:
     """Return whether a path names the register of a single version, as built by `version_path`."""
     return path.startswith(VERSIONS_START)
@@ -756,10 +848,11 @@ def object_of(path: str) -> str:
 def slot_of(path: str, total_slots: int = TOTAL_SLOTS) -> int:
     """Return the slot of a path, which determines its replicas.
 
-    The slot is the xxh3_64 of the path's UTF-8 bytes, modulo `total_slots`. A version register is in the slot of its
-    object.
+    The slot is the xxh3_64 of the path's UTF-8 bytes, modulo `total_slots`. The registers of an object's versions
+    and of its kept heads are in the slot of the object.
     """
-    return xxhash.xxh3_64_intdigest(object_of(path).encode()) % total_slots
+    of_object = path[len(KEPT_START) :].rpartition("/")[0] if path.startswith(KEPT_START) else object_of(path)
+    return xxhash.xxh3_64_intdigest(of_object.encode()) % total_slots
 
 
 def inline_limit_bytes(path: str) -> int:

@@ -77,6 +77,8 @@ class Arrival(msgspec.Struct):
     on_miss: tuple[Callable[[], None], ...] = ()
     copy_source: str = ""
     """The path of the object that the request copies, or "" if it is not a copy."""
+    copy_target: str = ""
+    """The path to which the request writes a copy of another object, or ""."""
 
 
 ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)
@@ -110,6 +112,17 @@ def note_copy_source(path: str) -> None:
     """Record that the current request reads the object at this path in order to copy it."""
     if (arrival := ARRIVAL.get()) is not None:
         arrival.copy_source = path
+
+
+def note_copy_target(path: str) -> None:
+    """Record that the current request writes a copy of another object to this path."""
+    if (arrival := ARRIVAL.get()) is not None:
+        arrival.copy_target = path
+
+
+def is_copy_target(path: str) -> bool:
+    """Return whether the current request writes a copy of another object to this path."""
+    return (arrival := ARRIVAL.get()) is not None and arrival.copy_target == path
 
 
 def is_copy_source(path: str) -> bool:

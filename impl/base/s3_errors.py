@@ -139,6 +139,11 @@ class InvalidArgument(S3Error, status=400):
     remedy = "Correct the argument that the message names."
 
 
+class InvalidBucketAclWithBlockPublicAccessError(S3Error, status=400):
+    message = "Bucket cannot have public ACLs set with BlockPublicAccess enabled"
+    remedy = "Create the bucket without the ACL, and then call DeletePublicAccessBlock and PutBucketAcl."
+
+
 class InvalidBucketAclWithObjectOwnership(S3Error, status=400):
     message = "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"
     remedy = "Make the bucket's ACL private first."

@@ -9,7 +9,7 @@ As each shard has the digests of all others, one that is rebuilt is compared wit
 
 import hashlib
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from impl.base.errors import ChecksumMismatch
@@ -41,8 +41,14 @@ class Shard(NamedTuple):
 
     def chunks(self) -> tuple[bytes, Bytes]:
         """Return the header and the content, which together make up the shard's file."""
-        described = _start(self.name) + self.digests
-        return described + hashlib.sha256(described).digest(), self.content
+        return _header(self.name, self.digests), self.content
+
+
+class Piece(NamedTuple):
+    """A verified byte range of a shard's content, with the `digests` from the shard's header."""
+
+    digests: bytes
+    content: bytes
 
 
 def code_of(stripe: PartRef) -> Code:
@@ -80,58 +86,75 @@ def split(stripe: PartRef, chunks: Sequence[bytes]) -> list[Shard]:
     return [Shard(stripe, index, digests, content) for index, content in enumerate(contents)]
 
 
+def header_bytes(name: str) -> int:
+    """Return the size of the header of a shard's file, or 0 if `name` is not the name of a shard."""
+    found = named(name)
+    return len(_start(name)) + _DIGEST_BYTES * (code_of(found[0]).width + 1) if found else 0
+
+
+def digests_in(name: str, header: bytes) -> bytes | None:
+    """Return the digests in the header of the shard with this name, or None if any bit of the header is wrong."""
+    digests = header[len(_start(name)) : -_DIGEST_BYTES]
+    return digests if len(header) == header_bytes(name) and header == _header(name, digests) else None
+
+
 def seal_of(name: str, chunks: Iterable[bytes]) -> str:
     """Return in hex the seal that is stored in a shard file: the SHA-256 that ends its header.
 
     `chunks` are the bytes of the file, and are not verified. The header has the digest of the content, so the seal
     identifies the whole file if `parse` accepts it. The result is "" if `name` is not the name of a shard.
     """
-    found = named(name)
-    last = len(_start(name)) + _DIGEST_BYTES * (code_of(found[0]).width + 1) if found else 0
-    header = b""
+    header, last = b"", header_bytes(name)
     for chunk in chunks:
         header += chunk[: last - len(header)]
     return header[-_DIGEST_BYTES:].hex()
 
 
-def parse(name: str, file: bytes, *, is_verified: bool = False) -> Shard:
+def parse(name: str, file: bytes) -> Shard:
     """Parse and verify the bytes of a shard file, and return the shard.
 
-    Raises ChecksumMismatch if the name is not valid, or if any bit of the file is wrong. If `is_verified` is true, the
-    caller has already verified the file, and only the name is checked.
+    Raises ChecksumMismatch if the name is not valid, or if any bit of the file is wrong.
     """
     if (found := named(name)) is None:
         raise ChecksumMismatch(f"{name[:200]!r} is not the name of a shard")
-    stripe, index = found
-    first = len(_start(name))
-    last = first + _DIGEST_BYTES * code_of(stripe).width
-    shard = Shard(stripe, index, file[first:last], memoryview(file)[last + _DIGEST_BYTES :])
-    if not is_verified and not (file.startswith(shard.chunks()[0]) and _matches(shard)):
+    first = header_bytes(name)
+    digests = digests_in(name, file[:first])
+    if digests is None or not _matches(shard := Shard(*found, digests, memoryview(file)[first:])):
         raise ChecksumMismatch(f"the shard {name} does not match its digest")
     return shard
 
 
-def rebuilt(sources: Collection[Shard], wanted: Collection[int]) -> list[Shard]:
-    """Return the shards with the wanted indexes, decoding those that are not among `sources`.
+def common_digests(stripe: PartRef, pieces: Mapping[int, Piece]) -> bytes:
+    """Return the digests that pieces of a stripe, by shard index, share. Raises ChecksumMismatch if they differ."""
+    digests, *others = {piece.digests for piece in pieces.values()}
+    if others:
+        raise ChecksumMismatch(f"the shards {sorted(pieces)} of {stripe_name(stripe)} come from different writes")
+    return digests
+
+
+def rebuilt(stripe: PartRef, sources: Mapping[int, Piece], wanted: Collection[int]) -> list[Shard]:
+    """Return the shards with the wanted indexes, decoding those that are not among `sources`, which must be whole.
 
     Raises:
         ChecksumMismatch: The sources come from different writes, or a result does not match the writer's digest.
         ValueError: The sources are too few.
     """
-    stripe, _, digests, _ = next(iter(sources))
-    known = {shard.number: shard.content for shard in sources}
-    if any(shard.digests != digests for shard in sources):
-        raise ChecksumMismatch(f"the shards {sorted(known)} of {stripe_name(stripe)} come from different writes")
-    if known.keys() >= set(wanted):
-        return [Shard(stripe, at, digests, known[at]) for at in wanted]
-    shards = [Shard(stripe, at, digests, each) for at, each in codec.rebuild(code_of(stripe), known, wanted).items()]
-    if not all(shard.number in known or _matches(shard) for shard in shards):
+    digests = common_digests(stripe, sources)
+    known = {index: piece.content for index, piece in sources.items()}
+    contents = known if known.keys() >= set(wanted) else codec.rebuild(code_of(stripe), known, wanted)
+    shards = [Shard(stripe, index, digests, contents[index]) for index in wanted]
+    if not all(map(_matches, shards)):
         raise ChecksumMismatch(f"the shards {sorted(known)} of {stripe_name(stripe)} do not decode to what was written")
     return shards
 
 
 def _start(name: str) -> bytes:
     return MAGIC + bytes([len(name)]) + name.encode()
+
+
+def _header(name: str, digests: bytes) -> bytes:
+    described = _start(name) + digests
+    return described + hashlib.sha256(described).digest()
 
 
 def _matches(shard: Shard) -> bool:

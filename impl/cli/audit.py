@@ -33,7 +33,7 @@ def list_events(
     since: Since = None,
     limit: Annotated[int, typer.Option(min=1, max=PAGE_MAX, metavar="N", help="Show at most this many events.")] = 50,
 ) -> None:
-    """Show the newest audit events of all nodes. Exits with 1 if a node's events are missing."""
+    """Show the newest audit events of all nodes. Exits with 1 if any events are missing."""
     page = session.admin("GET", "/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=limit)
     titles = ("time", "status", "operation", "on", "account", "by", "key", "from", "details")
     session.show(page["events"], table(titles, [_row(event) for event in page["events"]]))
@@ -42,7 +42,7 @@ def list_events(
 
 @command(app, "audit export --since 1d")
 def export(session: Session, kind: Kind = None, search: Search = None, since: Since = None) -> None:
-    """Print all audit events as lines of JSON, newest first. Exits with 1 if a node's events are missing."""
+    """Print all audit events as lines of JSON, newest first. Exits with 1 if any events are missing."""
     missing: dict[str, str] = {}
     for page in session.pages(f"{PREFIX}/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=PAGE_MAX):
         missing |= page["missing"]
@@ -63,5 +63,5 @@ def _ago_ms(seconds: int | None) -> int:
 
 def _end(missing: Mapping[str, str]) -> None:
     for node, reason in missing.items():
-        warn(f"the events of {node} are missing: {reason}")
+        warn(f"events of {node} are missing: {reason}")
     raise typer.Exit(1 if missing else 0)

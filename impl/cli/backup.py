@@ -2,12 +2,13 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 import typer
 
 from impl.api.admin.configuration import Backup
+from impl.base.text import parse_json, read_text
 from impl.base.units import size
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
@@ -18,6 +19,9 @@ from impl.config.cluster import NodeSettings
 from impl.host.progress import progress
 from impl.services.admin import node_backup
 from impl.storage.layout import NEEDS_ORIGIN
+
+BACKUP_BYTES_MAX: Final = 128 * 2**20
+"""The largest backup of a configuration. The server accepts 32 MiB, but a file may be indented and in UTF-16."""
 
 File = Annotated[Path, typer.Argument(help="The file of the backup.")]
 Copy = Callable[[NodeSettings, Path, node_backup.OnFile], None]
@@ -94,8 +98,8 @@ def restore_configuration(
     The command needs a root key. Exits with 1 if something still differs from the backup.
     """
     try:
-        backup = msgspec.json.decode(file.read_bytes(), type=Backup)
-    except msgspec.DecodeError as error:
+        backup = msgspec.convert(parse_json(read_text(file, bytes_max=BACKUP_BYTES_MAX)), Backup)
+    except (ValueError, msgspec.ValidationError) as error:
         raise CommandError(f"{file} is not a backup of a configuration: {error}") from None
     with progress("restoring the configuration"):
         results = session.admin("POST", "/configuration/import", backup=backup, replace=replace, dry_run=dry_run)

@@ -58,7 +58,7 @@ def status(session: Session) -> None:
         *_exposure_lines(exposure),
     )
     if any(each.report and each.report.origin and each.report.origin.quarantined for each in found.nodes):
-        warn("some objects cannot be shipped to their origin; see `amberio origin conflicts` and `amberio origin lag`")
+        warn("some objects cannot be shipped to their origin; see `amberio origin status BUCKET`")
     raise typer.Exit(0 if found.health == "healthy" else 1)
 
 
@@ -105,13 +105,20 @@ def finalize(
 
 
 @command(app, "cluster checkpoint")
-def checkpoint(session: Session) -> None:
+def checkpoint(
+    session: Session,
+    forget_outdated: Annotated[
+        bool,
+        typer.Option("--forget-outdated", help="Stop reporting outdated checkpoints that the cluster cannot mark."),
+    ] = False,
+) -> None:
     """Save the cluster's own state and all volumes at its origin now, for `amberio recover`.
 
     Exits with 1 if no origin keeps the cluster's state.
     """
     with progress("saving"):
-        exposure = msgspec.convert(session.admin("POST", "/recovery/checkpoint"), Exposure)
+        response = session.admin("POST", "/recovery/checkpoint", forget_outdated=forget_outdated or None)
+    exposure = msgspec.convert(response, Exposure)
     session.show(exposure, *_exposure_lines(exposure))
     raise typer.Exit(0 if exposure.url else 1)
 

@@ -17,9 +17,9 @@ import botocore.session
 import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
-from impl.cli.help import PlainCommand, PlainGroup
+from impl.cli.help import PlainGroup
 from impl.cli.http import CommandError
-from impl.cli.program import epilog
+from impl.cli.program import Command, epilog
 from impl.cli.session import Session
 from impl.host.progress import progress
 
@@ -69,7 +69,7 @@ def command(app: typer.Typer, *examples: str, name: str | None = None) -> Callab
         about = inspect.getdoc(function) or ""
         summary = re.split(r"(?<=[.?])\s", about)[0]
         verb = name or function.__name__.partition("_")[0]
-        add = app.command(verb, cls=PlainCommand, help=about, short_help=summary, epilog=epilog(examples))
+        add = app.command(verb, cls=Command, help=about, short_help=summary, epilog=epilog(examples))
         add(_with_session(function) if is_client else function)
         return function
 

@@ -30,8 +30,8 @@ def durability(
     """Verify every copy of all data.
 
     The report says how many lost disks, nodes and racks the data would survive. The command also reads the whole
-    origin. Exits with 1 if a copy or a key is missing or damaged, and otherwise with 2 if something could not be
-    checked.
+    origin, and follows the references of volumes and tables. Exits with 1 if anything is missing or damaged, and
+    otherwise with 2 if something could not be checked.
     """
     if path is not None:
         one = msgspec.convert(session.admin("GET", "/durability/object", path=path), ObjectDurability)

@@ -89,6 +89,8 @@ class HttpClient(AbstractContextManager["HttpClient"]):
             content = reply.read(self._bytes_max)
         except (urllib3.exceptions.HTTPError, OSError) as error:
             raise Unavailable(f"{self._endpoint} does not answer: {brief(error)}; {self._remedy}") from None
+        except ValueError:  # its text quotes the header
+            raise CommandError("the access key or session token has a line break or is not ASCII; check it") from None
         reply.release_conn()
         return HttpResponse(self._endpoint, reply.status, reply.headers, content)
 

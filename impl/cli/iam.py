@@ -65,7 +65,7 @@ def simulate(
     ] = None,
     tenant: Tenant = None,
 ) -> None:
-    """Say whether a request would be allowed, and by which statement. The bucket's policy counts, ACLs do not."""
+    """Say whether the policies allow a request, and by which statement. ACLs and tables' data filters do not count."""
     iam = Iam(session, tenant)
     arn = resource if resource == "*" or resource.startswith("arn:") else S3_ARN + resource
     parameters = {"ActionNames.member.1": action, "ResourceArns.member.1": arn}

@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 import msgspec
 import typer
 
+from impl.base.text import parse_json, read_text
 from impl.cli.http import CommandError
 from impl.cli.output import table
 from impl.cli.session import Session
@@ -112,8 +113,13 @@ def listing(session: Session, items: Sequence[Mapping[str, object]], **columns: 
 
 
 def read_policy(file: Path) -> str:
-    """Return the text of a policy file without validating it, which is left to the server."""
-    return file.read_text(encoding="utf-8-sig", errors="replace")
+    """Return the text of a policy file. Raises CommandError unless it is JSON; the server checks the rest."""
+    text = read_text(file)
+    try:
+        parse_json(text)
+    except ValueError as error:
+        raise CommandError(f"{file}: is not a policy in JSON: {error}") from None
+    return text
 
 
 def exports(keys: Mapping[str, str]) -> str:

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from datetime import timedelta
 from typing import Annotated, Final
 
@@ -21,6 +20,8 @@ from impl.host.progress import progress
 from impl.node.disks.rebalancer import Rebalancing
 
 POLL_S: Final = 0.3
+POLL_TIMEOUT_S: Final = 30.0
+"""The time after which a poll of a restarting node is repeated, because its connection may be dead."""
 WAIT_S: Final = 300.0
 
 NodeId = Annotated[str, typer.Argument(help="The node's id.")]
@@ -58,11 +59,14 @@ def wait_until(text: str, holds: Callable[[], bool], wait_s: float) -> None:
     end_s = time.monotonic() + wait_s
     with progress(f"waiting until {text}"):
         while True:
-            with suppress(Unavailable):
+            try:
                 if holds():
                     return
+                reason = ""
+            except Unavailable as error:
+                reason = f": {error}"
             if time.monotonic() > end_s:
-                warn(f"gave up after {wait_s:g} s of waiting until {text}")
+                warn(f"gave up after {wait_s:g} s of waiting until {text}{reason}")
                 raise typer.Exit(1)
             time.sleep(POLL_S)
 
@@ -71,7 +75,8 @@ def restart_and_wait(session: Session, node: str, wait_s: float) -> None:
     """Restart a node, and wait until it answers again. After `wait_s`, the command exits with 1."""
     before = report_of(session, node).incarnation
     session.admin("POST", f"/nodes/{node}/restart", incarnation=before)
-    wait_until(f"{node} is back", lambda: report_of(session, node).incarnation != before, wait_s)
+    with session.timing_out_after(POLL_TIMEOUT_S):
+        wait_until(f"{node} is back", lambda: report_of(session, node).incarnation != before, wait_s)
 
 
 def nodes_table(nodes: Sequence[NodeStatus]) -> Table:

@@ -14,6 +14,7 @@ import botocore.session
 import typer
 from botocore.configprovider import ConfiguredEndpointProvider
 
+from impl.base.text import BadText, read_stream, read_text
 from impl.base.units import duration, size
 from impl.cli.declarations import parse_duration, parse_size
 from impl.cli.http import CommandError
@@ -99,12 +100,14 @@ def _digest_of_token(path: str) -> str:
     if not path:
         return ""
     try:
-        token = Path(path).expanduser().read_bytes().strip()
+        token = read_text(Path(path).expanduser(), "the file of the token").strip()
+    except BadText as error:
+        raise typer.BadParameter(str(error)) from None
     except OSError as error:
         raise typer.BadParameter(f"{error.strerror}; name a file that holds the token") from None
-    if not re.fullmatch(rb"[!-~]{32,1024}", token):
+    if not re.fullmatch(r"[!-~]{32,1024}", token):
         raise typer.BadParameter("the token must be one word of 32 to 1,024 characters; use `openssl rand -hex 32`")
-    return hashlib.sha256(token).hexdigest()
+    return hashlib.sha256(token.encode()).hexdigest()
 
 
 def parse_seconds(text: str) -> float:
@@ -174,9 +177,9 @@ def credential_fields(source: str, cluster_key_id: str) -> dict[str, str | None]
         case ["profile", name] if name:
             key = _key_of_profile(name)
         case ["file", path]:
-            key = _key_in(Path(path).expanduser().read_text(errors="replace"), path)
+            key = _key_in(read_text(Path(path).expanduser()), path)
         case ["-"]:
-            key = _key_in(sys.stdin.read(), "standard input")
+            key = _key_in(read_stream(sys.stdin.buffer, "standard input"), "standard input")
         case _:
             raise CommandError(f"--credentials says where the key is, and is not the key; use {SOURCES}")
     if key.session_token:

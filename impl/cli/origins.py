@@ -57,7 +57,10 @@ Wait = Annotated[
     bool,
     typer.Option(help="Wait until the objects of an exclusive bucket are transferred."),
 ]
-RESOLVING = "to resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH; a refusal: retry, or drop"
+RESOLVING = (
+    "to resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH; a refusal: remove its cause and flush, "
+    "or drop PATH. Each releases the changes that wait; after take-theirs or drop, they go ahead without the object"
+)
 POLL_S: Final = 1.0
 NAMED_MAX: Final = 10
 
@@ -149,11 +152,12 @@ def detach(
 def flush(
     session: Session,
     bucket: AnyOrigin,
-    wait: Annotated[bool, typer.Option(help="Wait for an origin that is unreachable, and for a transfer.")] = False,
+    wait: Annotated[bool, typer.Option(help="Wait for an unreachable origin, late requests and a transfer.")] = False,
 ) -> None:
     """Upload to the origin everything that was written before this command.
 
-    Exits with 1 if the origin refuses some objects.
+    Exits with 1 if the origin refuses some objects. Without --wait, it also fails while a late request, as of a node
+    that has crashed, could undo a change at the origin.
     """
     objects = size_bytes = failed = 0
     cursor = None
@@ -165,7 +169,7 @@ def flush(
             except Unavailable as error:
                 is_slow = display.is_moving and time.monotonic() - began_s >= TIMEOUT_S
                 if not (wait or is_slow):
-                    raise
+                    raise Unavailable(f"{error}; flush again later, or give --wait") from error
                 display.show(str(error), is_error=True)
                 time.sleep(POLL_S)
                 continue
@@ -396,8 +400,13 @@ def retry(session: Session, path: RefusedPath) -> None:
 
 @command(app, "origin drop photos/cat.jpg")
 def drop(session: Session, path: RefusedPath) -> None:
-    """Stop trying to upload an object that its origin refuses. The object stays in the cluster."""
-    session.show(_resolve(session, path, "drop"), f"{path}: will not be shipped")
+    """Stop trying to upload an object that its origin refuses. The object stays in the cluster.
+
+    THE DELETES AND OVERWRITES THAT WAIT FOR IT THEN GO AHEAD. If the object is a renamed file, for example, the origin
+    loses the file under its old name too. To avoid that, first ship a copy under a key that the origin accepts.
+    """
+    released = "deletes and overwrites no longer wait for it"
+    session.show(_resolve(session, path, "drop"), f"{path}: will not be shipped in the background; {released}")
 
 
 class _FlushDisplay:
@@ -572,6 +581,7 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
         yield "fence", f"unchecked on {', '.join(unchecked)}, so this site may have been replaced"
     if quarantined := _quarantined(found):
         yield from (("not shipped", f"{path}: {reason}") for path, reason in sorted(quarantined.items()))
+        yield from (("holds back", f"{path}: {counted(count, 'later change')}") for path, count in _held_back(found))
         yield "", RESOLVING
     if transfer := found.transfer:
         yield (
@@ -581,8 +591,15 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
         yield from (("waits for", line) for line in transfer.obstacles)
 
 
+def _held_back(found: CacheStatus) -> list[tuple[str, int]]:
+    """Return each quarantined path for which changes wait, with the highest number of them on any node."""
+    counts = sorted(pair for its in found.nodes.values() if its.lag for pair in its.lag.held_back.items())
+    return list(dict(counts).items())
+
+
 def _quarantined(found: CacheStatus) -> dict[str, str]:
-    return {path: why for its in found.nodes.values() if its.lag for path, why in its.lag.quarantined.items()}
+    named = {path: why for its in found.nodes.values() if its.lag for path, why in its.lag.quarantined.items()}
+    return {path: "quarantined" for path, _ in _held_back(found)} | named
 
 
 def _nodes_table(found: CacheStatus) -> Table:

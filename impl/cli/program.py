@@ -7,11 +7,12 @@ import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
 
-from impl.cli.help import exit_codes_paragraph
+from impl.cli.help import PlainCommand, exit_codes_paragraph
+from impl.config.secret_values import without_logins
 from impl.config.settings import Settings
 from impl.host.printable import printable
 from impl.host.progress import progress_hidden
@@ -80,6 +81,17 @@ Port = Annotated[
 ]
 
 
+class Command(PlainCommand):
+    """A command of `amberio`. It does not quote surplus arguments, because one of them may be a misplaced secret."""
+
+    allow_extra_args = True
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        if (surplus := super().parse_args(ctx, args)) and not ctx.resilient_parsing:
+            ctx.fail(f"Got {len(surplus)} unexpected extra argument{'s' if len(surplus) > 1 else ''}")
+        return surplus
+
+
 def load_settings(context: typer.Context, file: Path) -> Settings:
     """Read and check a configuration file. Raises ConfigError.
 
@@ -98,7 +110,7 @@ def epilog(examples: Sequence[str], exit_codes: Sequence[str] = EXIT_CODES) -> s
 
 
 def warn(*lines: str) -> None:
-    """Print an error or a warning on standard error."""
+    """Print an error or a warning on standard error, without the password of any URL in it."""
     with progress_hidden():
         for line in lines:
-            print(f"amberio: {printable(line)}", file=sys.stderr)
+            print(f"amberio: {printable(without_logins(line))}", file=sys.stderr)

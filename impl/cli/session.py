@@ -3,6 +3,8 @@
 import os
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
@@ -44,9 +46,20 @@ class Session:
         self.as_json = as_json
         self._region = self._aws.get_config_variable("region") or "us-east-1"
         authorities = self._aws.get_config_variable("ca_bundle")
-        self._http = HttpClient(
-            self.endpoint, TIMEOUT_S, given_by="--endpoint or AMBERIO_ENDPOINT", ca_certs=authorities
+        self._connect = partial(
+            HttpClient, self.endpoint, given_by="--endpoint or AMBERIO_ENDPOINT", ca_certs=authorities
         )
+        self._http = self._connect(TIMEOUT_S)
+
+    @contextmanager
+    def timing_out_after(self, timeout_s: float) -> Iterator[None]:
+        """Return a context in which a request raises Unavailable if it gets no response within `timeout_s`."""
+        usual, self._http = self._http, self._connect(timeout_s)
+        try:
+            with self._http:
+                yield
+        finally:
+            self._http = usual
 
     def admin(self, method: str, path: str, /, **fields: object) -> Any:
         """Call the admin API, and return its decoded JSON response. Raises CommandError if the call fails.

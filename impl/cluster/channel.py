@@ -266,7 +266,7 @@ class Channel:
         endpoint, own = self._endpoint, self._endpoint.identity
         nonce = endpoint.random.token()
         hello = Hello(
-            own.cluster_id,
+            own.cluster_digest,
             own.node_id,
             self._node,
             self._name,
@@ -276,6 +276,7 @@ class Channel:
             endpoint.epoch,
             own.settings,
             endpoint.version.current,
+            own.cluster_token,
         )
         dialling = Dialling(endpoint.secret, hello)
         dialled = Dialled(dialling, self._address[0])

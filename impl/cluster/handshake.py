@@ -1,6 +1,6 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
-    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/11, its Hello and a proof
+    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/14, its Hello and a proof
     responder -> 101, its own Hello and a proof over both
     dialler  -> an empty record, sealed with the session's key; only now does the responder trust it
 
@@ -73,10 +73,25 @@ class NodeIdentity(msgspec.Struct, frozen=True):
 
     node_id: str
     incarnation: int
-    cluster_id: str
+    cluster_digest: str
+    """The digest of the cluster's first configuration, which even a node with empty disks knows."""
     settings: dict[str, str] = {}
     restored_epoch: int | None = None
     """The membership epoch of the backup from which the node was restored, if any. Only starting peers ask for it."""
+    cluster_token: int | None = None
+    """The random part of the cluster's id (impl/node/startup/bootstrap.py), or None until the node has learned it.
+
+    The token is 0 in a cluster that was created before release 1.5.
+    """
+    is_withdrawn: bool = False
+    """Whether the node has presented other settings before, and waits for these to be confirmed."""
+    restored_watermarks: dict[str, int] = {}
+    """The watermarks of the backup from which the node was restored (impl/node/startup/restored_epoch.py)."""
+
+    @property
+    def cluster_id(self) -> str:
+        """The id that distinguishes the cluster from all others, even from those with the same configuration."""
+        return _cluster_id(self.cluster_digest, self.cluster_token)
 
 
 class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -92,6 +107,7 @@ class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     epoch: int = 0
     settings: dict[str, str] = {}
     version: int = OLDEST
+    cluster_token: int | None = None
 
 
 class Seals(msgspec.Struct, frozen=True):
@@ -193,7 +209,7 @@ def greet(
             f"{hello.sender} with release {VERSIONS[version].release} or later",
         )
     reply = Hello(
-        own.cluster_id,
+        own.cluster_digest,
         own.node_id,
         hello.sender,
         hello.channel,
@@ -214,10 +230,9 @@ def refusal(refused: LinkRefused) -> bytes:
 
     The response is not authenticated, so the dialler may use the reason only for diagnostics.
     """
-    stated = {REFUSAL: f"{refused.reason}: {refused}", DETAIL: refused.detail[:DETAIL_MAX]}
-    lines = (
-        f"{name.decode()}: {_printable(text.encode('ascii', 'replace'))}\r\n" for name, text in stated.items() if text
-    )
+    stated = {REFUSAL: f"{refused.reason}: {refused}", DETAIL: refused.detail}
+    escaped = {name: text.encode("ascii", "backslashreplace")[:DETAIL_MAX] for name, text in stated.items() if text}
+    lines = (f"{name.decode()}: {_printable(text)}\r\n" for name, text in escaped.items())
     return f"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n{''.join(lines)}\r\n".encode()
 
 
@@ -241,10 +256,12 @@ def overheard(secret: Secret, request: bytes, response: bytes) -> tuple[Seal, Se
 
 def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
     node_id = own.node_id
-    if hello.cluster != own.cluster_id:
+    tokens = {hello.cluster_token, own.cluster_token} - {None}
+    if hello.cluster != own.cluster_digest or len(tokens) > 1:
+        theirs = _cluster_id(hello.cluster, hello.cluster_token)
         raise LinkRefused(
             "cluster",
-            f"{node_id} is in cluster {own.cluster_id}, the caller in {hello.cluster[:40]!r}; check addresses",
+            f"{node_id} is in cluster {own.cluster_id}, the caller in {theirs[:40]!r}; check addresses and disks",
         )
     if hello.receiver != node_id:
         raise LinkRefused(
@@ -259,6 +276,10 @@ def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
         raise LinkRefused("settings", text, "; ".join(differing.values()))
     if len(hello.nonce) != NONCE_CHARS or not 0 <= hello.disk_generation <= DISK_GENERATION_MAX:
         raise LinkRefused("version", f"{node_id} does not understand the greeting of {hello.sender}; {_SAME_RELEASE}")
+
+
+def _cluster_id(digest: str, token: int | None) -> str:
+    return f"{digest}-{token:015x}" if token else digest
 
 
 def _proof(key: bytes, role: bytes, *texts: bytes) -> bytes:

@@ -148,10 +148,12 @@ class PeerListener:
             node = wire.decode(payload, type=str)
             disk_generation = wire.DiskGeneration(
                 self._disk_generations.of(node),
-                dict(self._endpoint.liveness.watermarks_of(node)),
+                {**self._endpoint.liveness.watermarks_of(node), **self._endpoint.identity.restored_watermarks},
                 not self._is_uninitialised,
                 self._endpoint.version.current if self._has_served else UNDECIDED,
                 self._endpoint.identity.restored_epoch,
+                self._endpoint.identity.cluster_token,
+                self._endpoint.identity.is_withdrawn,
             )
             link.send(FrameKind.RESPONSE, request_id, wire.encode(disk_generation))
         else:

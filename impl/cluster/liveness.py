@@ -40,6 +40,7 @@ class Liveness:
     ) -> None:
         self.facts: dict[str, wire.NodeFacts] = {}
         """The facts that each peer last reported about itself, by node id."""
+        self._heard_s = dict.fromkeys(others, clock.monotonic_s())
         self._own_facts = own_facts
         self._subscribers: list[Callable[[], None]] = []
         self._has_failed_disk = has_failed_disk
@@ -89,6 +90,13 @@ class Liveness:
         if health is Health.ALIVE:
             named = "draining" if self._view.drains(node_id) else "healthy"
         return PeerStatus(named, self._incarnations.get(node_id))
+
+    def heard_within(self, time_s: float) -> list[str]:
+        """Return the present and former peers that have been in contact with this node in the last `time_s` seconds.
+
+        All peers count as having been in contact when this node started.
+        """
+        return [node for node, heard_s in self._heard_s.items() if self._clock.monotonic_s() - heard_s < time_s]
 
     @property
     def draining(self) -> bool:
@@ -140,6 +148,7 @@ class Liveness:
         if pulse.hello.node in self._others:
             self._incarnations[pulse.hello.node] = pulse.hello.incarnation
             self.facts[pulse.hello.node] = pulse.facts
+        self._heard_s[pulse.hello.node] = now_s
         self._view.reached(pulse.hello.node, now_s)
         if self._view.merge(pulse.rumours, now_s):
             self._announce()

@@ -15,9 +15,11 @@ import structlog
 
 from impl.base.errors import AmberioError, PeerError
 from impl.base.model import AcceptedPage, Ballot, Rows
+from impl.bodies.shard import Piece
 from impl.cluster import wire
 from impl.cluster.channel import PING_S, Channel
 from impl.cluster.endpoint import Endpoint
+from impl.cluster.link import Link
 from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, FrameKind
 from impl.protocol.liveness import VOUCH_S, IndirectProbe
@@ -148,22 +150,33 @@ class Peers:
         header = wire.PartHeader(slot, digest, 0)
         return (await self._bulk[node].converse(FrameKind.GET_PART, wire.encode(header), timeout_s))[3]
 
+    async def get_range(self, node: str, slot: int, digest: str, span: range, timeout_s: float) -> bytes:
+        """Fetch a non-empty byte range of a part from a peer, which has verified it. Raises as `get_part` does."""
+        return (await self._get_range(node, wire.PartHeader(slot, digest, len(span), offset=span.start), timeout_s))[1]
+
     async def put_shard(self, node: str, header: wire.PartHeader, chunks: Sequence[bytes], timeout_s: float) -> str:
         """Store an erasure-coded shard on a peer, and return the peer's trace event id. Raises DiskFull, PeerError."""
         response = await self._bulk[node].converse(FrameKind.PUT_PART, wire.encode(header), timeout_s, chunks)
         return wire.decode(response[2], type=str)
 
-    async def get_shard(self, node: str, slot: int, name: str, timeout_s: float) -> tuple[str, list[bytes]]:
-        """Fetch a shard from a peer, and return the checksum (seal) that the peer states and the unverified chunks.
+    async def get_shard(self, node: str, slot: int, name: str, span: range, timeout_s: float) -> Piece:
+        """Fetch a byte range of a shard's content from a peer, which has verified it.
 
         Raises:
             NeverWritten: The peer does not have the shard.
-            PeerError: The request failed.
+            PeerError: The request failed, or the bytes were corrupted in transit.
         """
-        response = await self._bulk[node].converse(
-            FrameKind.GET_PART, wire.encode(wire.PartHeader(slot, "", 0, name)), timeout_s
+        header, content = await self._get_range(
+            node, wire.PartHeader(slot, "", len(span), name, offset=span.start), timeout_s
         )
-        return wire.decode(response[2], type=wire.PartHeader).digest, response[3]
+        return Piece(header.shard_digests, content)
+
+    async def _get_range(self, node: str, request: wire.PartHeader, timeout_s: float) -> tuple[wire.PartHeader, bytes]:
+        channel = self._bulk[node]
+        link = channel.link  # The response arrives on this link, which may be replaced before it is verified.
+        _, _, response, chunks = await channel.converse(FrameKind.GET_PART, wire.encode(request), timeout_s)
+        header = wire.decode(response, type=wire.PartHeader)
+        return header, await _authentic(node, link, header, chunks)
 
     async def call_about_shards(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
         """Send an encoded call of impl/node/erasure/calls.py to a peer, and return its encoded response.
@@ -186,11 +199,7 @@ class Peers:
         if kind is not FrameKind.PART_FOLLOWS:
             return response, b""
         header = wire.decode(response, type=wire.PartHeader)
-        assert link is not None
-        if (pages := await link.authentic_pages(chunks, header.digest)) is None:
-            link.distrust(reason := f"pages from {node} do not match their digest")
-            raise PeerError(reason)
-        return header.cache_response, pages
+        return header.cache_response, await _authentic(node, link, header, chunks)
 
     def distrust(self, node: str, reason: str) -> None:
         """Close the bulk link to a peer after a digest mismatch.
@@ -411,6 +420,15 @@ class Peers:
         for probe in self._liveness.tick():
             if self._disk_generations.own:  # an uninitialised node does not ask others to probe
                 self._ask_others(probe)
+
+
+async def _authentic(node: str, link: Link | None, header: wire.PartHeader, chunks: Sequence[bytes]) -> bytes:
+    """Return the joined chunks of a response if they match the GMAC in its header, or else raise PeerError."""
+    assert link is not None
+    if (content := await link.authentic_pages(chunks, header.digest)) is None:
+        link.distrust(reason := f"bytes from {node} do not match their digest")
+        raise PeerError(reason)
+    return content
 
 
 def _replied(on_reply: OnReply, node: str, received: Frame | AmberioError) -> None:

@@ -10,6 +10,7 @@ from msgspec import Meta
 
 from impl.base.errors import AmberioError, DigestMismatch, as_ours
 from impl.base.model import AcceptedPage, Ballot, Rows
+from impl.bodies.shard import Piece
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.link import Link
@@ -40,12 +41,13 @@ class RegisterHandlers(Protocol):
 class PartHandlers(Protocol):
     async def put(self, slot: int, digest: str, chunks: list[bytes]) -> bool: ...
     async def get(self, slot: int, digest: str) -> bytes: ...
+    async def get_range(self, slot: int, digest: str, span: range) -> bytes: ...
     def mark_uploaded(self, digest: str) -> None: ...
 
 
 class ShardHandlers(Protocol):
     async def put(self, header: wire.PartHeader, chunks: Sequence[bytes]) -> str: ...
-    async def get(self, slot: int, name: str) -> tuple[str, bytes]: ...
+    async def get(self, slot: int, name: str, span: range) -> Piece: ...
     async def serve(self, payload: bytes) -> bytes: ...
 
 
@@ -237,12 +239,16 @@ class PeerServer:
         self._respond(link, request_id, event)
 
     async def _get(self, link: Link, request_id: int, request: wire.PartHeader) -> None:
+        span, digests = range(request.offset, request.offset + request.size_bytes), b""
         try:
             if request.shard:
-                digest, part = await self._node.shards.get(request.slot, request.shard)
+                digests, part = await self._node.shards.get(request.slot, request.shard, span)
+            elif span:
+                part = await self._parts.get_range(request.slot, request.digest, span)
             else:
-                digest, part = request.digest, await self._parts.get(request.slot, request.digest)
-            header = wire.PartHeader(request.slot, digest, len(part), request.shard)
+                part = await self._parts.get(request.slot, request.digest)
+            digest = await link.digest_of_pages(part) if request.shard or span else request.digest
+            header = wire.PartHeader(request.slot, digest, len(part), request.shard, shard_digests=digests)
             await link.send_part(
                 FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(part, self._advanced.piece_bytes)
             )

@@ -9,8 +9,12 @@ sender's own watermarks. The watermarks of other nodes are written to disk about
 A starting node first asks its peers whether its own disks were rolled back (impl/node/startup/bootstrap.py). If no peer
 could respond then, the node finds out here, and takes those disks out of service. Until enough peers have reported, the
 node claims no path. It also raises no watermark, because that could hide the rollback.
+
+Each disk also has a *needed watermark*, which is exchanged and stored in the same way. A copy of the disk with a lower
+watermark may lack a deletion that the cluster has forgotten (impl/node/startup/restored_epoch.py).
 """
 
+import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from math import inf
@@ -24,6 +28,8 @@ RISE_EVERY_S: Final = 0.005
 
 Writes within the interval are covered by the next increase, which comes with a commit or from `Watermarks.keep`.
 """
+NEEDED: Final = "needed "
+"""The prefix that turns a disk's name into the key of its needed watermark, as in "needed n1/1"."""
 
 
 class WatermarkStore(Protocol):
@@ -63,6 +69,7 @@ class Watermarks:
         self._others = frozenset(others)
         self._kept = kept
         self._known = dict(kept.known)
+        self._requiring = asyncio.Lock()
 
     def follow(self, others: Collection[str]) -> None:
         """Add nodes to the set of peers whose watermarks are tracked."""
@@ -73,7 +80,7 @@ class Watermarks:
         return {f"{self._node_id}/{disk}": watermark for disk, watermark in self._kept.own.items()}
 
     def all(self) -> dict[str, int]:
-        """Return all known watermarks, including this node's own, by disk name, such as "n1/0"."""
+        """Return all known watermarks, including this node's own and the needed ones, by keys such as "n1/0"."""
         return self._known | self.own()
 
     def of(self, node: str) -> dict[str, int]:
@@ -83,7 +90,7 @@ class Watermarks:
     def learn(self, reported: Mapping[str, int]) -> None:
         """Record any higher watermarks of peers' disks. Unlike `merge`, this does not check this node's own disks."""
         for disk, watermark in reported.items():
-            if watermark > self._known.get(disk, 0) and _node_of(disk) in self._others:
+            if watermark > self._known.get(disk, 0) and self._is_tracked(disk):
                 self._known[disk] = watermark
 
     def merge(self, node: str, reported: Mapping[str, int]) -> None:
@@ -106,6 +113,18 @@ class Watermarks:
         """
         with suppress(DiskFull):  # reported by storage/reserve.py; a full disk does not vote meanwhile
             await self._kept.persist(self._known)
+
+    async def require(self, watermarks: Mapping[str, int]) -> None:
+        """Durably raise the needed watermarks to an earlier result of `all`. Raises AmberioError if a write fails."""
+        needed = {NEEDED + disk: watermark for disk, watermark in watermarks.items() if not disk.startswith(NEEDED)}
+        self.learn(needed)
+        async with self._requiring:  # so that concurrent callers share one commit
+            stored = self._kept.known
+            if any(stored.get(key, 0) < watermark for key, watermark in needed.items()):
+                await self._kept.persist(self._known)
+
+    def _is_tracked(self, key: str) -> bool:
+        return key.startswith(NEEDED) or _node_of(key) in self._others
 
 
 class WatermarkPacer:

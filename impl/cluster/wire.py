@@ -4,7 +4,7 @@ A frame is a header (length of the payload, request id, kind) and a payload in M
 payload, so that a request to several nodes is encoded once. Frames that are sent together form a record: its length,
 its MAC (`Seal`), the frames. After a record that ends with PUT_PART or PART_FOLLOWS, the bytes of the part follow
 unchanged, so that 8 MiB need not be encoded, copied or hashed again. The MAC covers the part's SHA-256, which the
-receiver verifies. For cached pages, it covers their GMAC instead.
+receiver verifies. For cached pages and for a range of a part or shard, it covers their GMAC instead.
 """
 
 import hashlib
@@ -98,7 +98,7 @@ class FrameKind(IntEnum):
     CALL = 8  # see impl/node/membership/calls.py -> bytes
     # bodies
     PUT_PART = 9  # PartHeader, then the part's bytes -> for a shard, the holder's trace event
-    GET_PART = 10  # PartHeader with size 0; PART_FOLLOWS is the response
+    GET_PART = 10  # PartHeader, with size 0 for a whole part; PART_FOLLOWS is the response
     PART_FOLLOWS = 11  # PartHeader, then the part's bytes
     SHARDS = 12  # see impl/node/erasure/calls.py -> bytes
     # lists and leases
@@ -170,10 +170,13 @@ class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     """The header that identifies a part, a shard or cached pages in a transfer between nodes.
 
     Attributes:
-        digest: The SHA-256 of a part, the seal (checksum) of a shard, or the `Link.digest_of_pages` of pages.
+        digest: The SHA-256 of a part, the seal (checksum) of a shard to store, or the `Link.digest_of_pages` of
+            pages and of a range of a part or shard.
         shard: The name of the shard, or "" if the bytes are not a shard.
         task: The task that stores the shard.
         cache_response: For cached pages, the rest of the cache's response. `slot` then has no meaning.
+        offset: In a request for a range of a part or of a shard's content, where its `size_bytes` begin.
+        shard_digests: In a response with a range of a shard, the digests from the shard's header.
     """
 
     slot: int
@@ -183,6 +186,8 @@ class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     task: Task | None = None
     is_of_upload: bool = False
     cache_response: bytes = b""
+    offset: int = 0
+    shard_digests: bytes = b""
 
 
 class Sender(msgspec.Struct, frozen=True, array_like=True):
@@ -218,12 +223,17 @@ class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
 
     disk_generation: int
     watermarks: dict[str, int]
+    """The watermarks by disk name. A restored node adds those of its backup, whose keys have a prefix."""
     is_serving: bool
     """Whether the responding node has finished starting, so that its settings are those of the cluster."""
     version: int
     """The responding node's cluster version, or UNDECIDED."""
     restored_epoch: int | None
     """The membership epoch of the backup from which the responding node was restored, if any."""
+    cluster_token: int | None = None
+    """The random part of the cluster's id, or None if the responding node has yet to learn it."""
+    is_withdrawn: bool = False
+    """Whether the responding node has presented other agreed settings before, and awaits a confirmation."""
 
 
 class FenceDisk(msgspec.Struct, frozen=True, array_like=True):

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from impl.access.auth.verifier import Verifier
+from impl.access.principal import LookUpLoan
 from impl.api.admin.examination import Finding
 from impl.api.admin.middleware import ResponseFilter
 from impl.api.admin.relay import Relay
@@ -30,7 +31,10 @@ from impl.services.buckets.service import Buckets
 from impl.services.encryption.rotation import Rotation
 from impl.services.external_log import ExternalLog
 from impl.services.recovery.extents import Extents
+from impl.services.recovery.replacement import ReplacementWatch
 from impl.services.recovery.sections import CheckpointSection, SectionSources
+from impl.services.recovery.write_through import WriteThrough
+from impl.services.references import Referrers
 from impl.services.rules.bucket import Bucket
 
 
@@ -74,6 +78,10 @@ class Component:
         """Return a function that lists a bucket's tables and views, or None if the component keeps no catalog."""
         return None
 
+    def lender(self, settings: Settings, workers: Workers, buckets: Buckets) -> LookUpLoan | None:
+        """Return the function that checks the sessions which the component has lent, or None if it lends none."""
+        return None
+
     def build(self, host: "Host") -> "RunningComponent":
         """Create the component's jobs, routes and state for one server, without starting anything.
 
@@ -105,6 +113,7 @@ class RunningComponent(JobGroup):
         admin: One object for each class in `Component.admin_sections`.
         routes: HTTP routes that check access themselves. The server adds the audit log and rate limits.
         public_routes: HTTP routes that anybody may use. They are served as they are, even during a recovery.
+        referrers: The component's volumes or tables, whose references `amberio durability` follows.
     """
 
     def __init__(
@@ -113,11 +122,13 @@ class RunningComponent(JobGroup):
         admin: Sequence[object] = (),
         routes: Sequence[Route] = (),
         public_routes: Sequence[Route] = (),
+        referrers: Referrers | None = None,
     ) -> None:
         super().__init__(*jobs)
         self.admin = admin
         self.routes = routes
         self.public_routes = public_routes
+        self.referrers = referrers or {}
 
     async def listen(self, ports: "Ports") -> "Listening | None":
         """Start serving the component's protocols other than HTTP/1. The simulator does not call this method.
@@ -161,6 +172,8 @@ class Host:
     workers: Workers
     relay: Relay
     extents: Extents
+    write_through: WriteThrough
+    replacement: ReplacementWatch
     log: ExternalLog | None
     tables_in: TablesIn
 

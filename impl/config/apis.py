@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Annotated, Final, Literal, Self
-from urllib.parse import urlsplit
 
-from impl.config.schema import MIB, Agreed, Confidential, Match, Range, Seconds, Section
+from impl.base.text_limits import split_url
+from impl.config.schema import FITS_A_HEADER, MIB, Agreed, Confidential, Match, Range, Seconds, Section
 from impl.config.source import Source
 
 PART_BYTES_MIN: Final = 5 * MIB
@@ -40,16 +40,18 @@ class TargetSettings(Section, frozen=True):
     """The file to which each node appends the notifications for a `file` target."""
     ca_file: Path | None = None
     """A PEM file with the authority that signed the target's certificate, if the system does not already trust it."""
-    token: str = ""
+    token: Annotated[str, FITS_A_HEADER] = ""
     """The token that is sent to a webhook as `Authorization: Bearer`. Use `${NAME}` to keep it out of the file."""
     region: str = "us-east-1"
     """The region of an `s3` target."""
-    access_key_id: str = ""
+    access_key_id: Annotated[str, FITS_A_HEADER] = ""
     """The id of the access key with which nodes write to an `s3` target."""
     secret_access_key: str = ""
     """The secret access key for an `s3` target. Use `${NAME}` to keep it out of the file."""
     allow_http: bool = False
     """Whether the target's `url` may use `http://`, which sends data unencrypted."""
+    allow_unordered: bool = False
+    """Whether an `s3` target may be another store than Amberio, which can apply a change twice or out of order."""
 
     def serves(self, account: str, replicas: bool) -> bool:
         """Return whether an account may use this target for replication or, if `replicas` is false, notifications."""
@@ -115,7 +117,7 @@ class S3Settings(Section, frozen=True):
     anonymous: bool = False
     """Whether anyone may read, write and delete everything through S3 without credentials.
 
-    Enable this only for tests or on a trusted network.
+    The node must then listen only on loopback addresses, unless `access.anonymous_from_network` is true.
     """
     domains: Annotated[tuple[str, ...], _HOST_NAME] = ()
     """The domains under which a bucket can be addressed by host name.
@@ -152,14 +154,14 @@ class NativeSettings(Section, frozen=True):
     anonymous: bool = False
     """Whether anyone may read, write and delete everything through the native API without credentials.
 
-    Enable this only for tests or on a trusted network.
+    The node must then listen only on loopback addresses, unless `access.anonymous_from_network` is true.
     """
 
 
 def is_secure(url: str) -> bool:
     """Return whether a URL is safe from tampering on the network: it uses HTTPS, or HTTP to a loopback address."""
     try:
-        scheme, host = urlsplit(url).scheme, urlsplit(url).hostname
+        scheme, host = split_url(url).scheme, split_url(url).hostname
     except ValueError:
         return False
     return host is not None and (scheme == "https" or (scheme == "http" and is_loopback(host)))
@@ -199,7 +201,7 @@ def _is_network(text: str) -> bool:
 
 
 class AccessSettings(Section, frozen=True):
-    """The reverse proxies and identity providers that the cluster trusts.
+    """The reverse proxies, identity providers and networks that the cluster trusts.
 
     Nodes fetch keys from identity providers, so accounts may use only those that the operator lists here.
     """
@@ -208,3 +210,8 @@ class AccessSettings(Section, frozen=True):
     """The addresses or networks of proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted."""
     oidc_issuers: Annotated[tuple[str, ...], Match(is_secure, "use https:// URLs; http:// only on this machine")] = ()
     """The URLs that accounts may register as OpenID Connect providers (docs/operate/iam.md#sessions)."""
+    anonymous_from_network: bool = False
+    """Whether an API with `anonymous` may listen on an address other than loopback.
+
+    Anyone who reaches that address can then read and delete everything. Without this setting, the node does not start.
+    """

@@ -4,11 +4,11 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final, Literal, Self
-from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
 from impl.base.model import TOTAL_SLOTS
+from impl.base.text_limits import split_url
 from impl.config.schema import MIB, Address, Agreed, Derived, Key, Match, Positive, Range, Seconds, Section
 from impl.config.secret_values import SECRET_CHARS_MIN
 from impl.config.source import Source
@@ -303,7 +303,8 @@ class HealingSettings(Section, frozen=True):
     tombstone_grace_s: Annotated[Seconds, Agreed(float)] = 86_400.0
     """The minimum time for which a tombstone, the record of a deleted object, is kept.
 
-    A request that is retried at any node relies on the tombstone to find the outcome of its first attempt.
+    A request that is retried at any node relies on the tombstone to find the outcome of its first attempt. For the
+    same reason, a cache keeps the metadata of an object for this long after a write with a write id.
     """
     tombstones_every_s: Seconds = 3600.0
     """The interval between scans for tombstones (records of deleted objects) that can be removed."""
@@ -314,9 +315,9 @@ def _check_url(source: Source, url: str, example: str) -> None:
 
     The error does not quote a URL that may contain a password.
     """
-    scheme = urlsplit(example).scheme
+    scheme = split_url(example).scheme
     try:
-        parts = urlsplit(url)
+        parts = split_url(url)
         is_valid = parts.scheme in (scheme, f"{scheme}s") and bool(parts.hostname) and (parts.port or 1) > 0
     except ValueError:
         source.reject("not a URL", f"use one such as {example}")

@@ -3,12 +3,13 @@
 from pathlib import Path
 from typing import Annotated, Final, Literal, Self
 
-from impl.config.schema import Derived, Match, Range, Section
+from impl.config.schema import Confidential, Derived, Match, Range, Section
 from impl.config.source import Source
 
 HEALTH: Final = "healthz"
 METRICS: Final = "metrics"
 CONTINUOUS_SHARE: Final = 0.01
+_COLLECTOR: Final = Match("https?://.*", "use the URL of a collector, such as http://127.0.0.1:4318")
 
 
 class MonitoringSettings(Section, frozen=True):
@@ -24,7 +25,7 @@ class MonitoringSettings(Section, frozen=True):
 class OpenTelemetrySettings(Section, frozen=True):
     """The export of a span for each request to an OpenTelemetry collector (docs/operate/monitoring.md#spans)."""
 
-    endpoint: Annotated[str, Match("https?://.*", "use the URL of a collector, such as http://127.0.0.1:4318")] = ""
+    endpoint: Annotated[str, _COLLECTOR, Confidential()] = ""
     """The URL of the OTLP/HTTP collector that receives spans. If it is not set, no spans are recorded."""
     sample_ratio: Annotated[float, Range(0, 1)] = 1.0
     """The fraction of requests that get a span. A client's `traceparent` header overrides the sampling decision."""

@@ -30,9 +30,9 @@ class RecoverySettings(Section, frozen=True):
     Changes that could not be saved immediately are saved at the same interval.
     """
     volumes_every_s: Seconds = 60.0
-    """The pause between checkpoints of block volumes.
+    """The pause between checkpoints of block volumes, which bounds their lag behind an origin in write-back mode.
 
-    If the site is lost, so are all writes to volumes since the last checkpoint, even flushed ones.
+    In write-through mode, each durable write to a volume waits for a checkpoint.
     """
     verify_every_s: Seconds = 3600.0
     """The interval between the automatic dry runs with which the cluster verifies that a recovery would work."""

@@ -20,12 +20,14 @@ from typing import Annotated, Any, Final, Literal, Self, TypeVar, Union, get_arg
 
 import msgspec
 
-from impl.config.secret_values import names_a_secret
-from impl.config.source import HIDDEN, Source
+from impl.base.text_limits import split_url
+from impl.config.secret_values import names_a_secret, without_logins
+from impl.config.source import HIDDEN, Source, kind_of
 
 KIB: Final = 1024
 MIB: Final = 1024 * KIB
 GIB: Final = 1024 * MIB
+_MALFORMED: Final = "not valid"
 
 
 class Section(msgspec.Struct, frozen=True):
@@ -119,7 +121,7 @@ class Agreed:
 
 @dataclass(frozen=True)
 class Confidential:
-    """An annotation that keeps a setting's value out of errors and logs, although its name suggests no secret.
+    """An annotation that keeps a URL out of errors and logs, because the URL may contain a password or a token.
 
     secret_values.py recognises all other secrets by their names.
     """
@@ -127,6 +129,8 @@ class Confidential:
 
 Seconds = Annotated[float, Range(0, above=True)]
 Positive = Annotated[int, Range(1, 2**50)]
+FITS_A_HEADER: Final = Match("[ -~]*", "use printable ASCII characters, without a line break at the end")
+"""The rule for a secret that is sent in an HTTP header. HTTP libraries quote a header that they refuse."""
 
 _Marker = TypeVar("_Marker")
 _Section = TypeVar("_Section", bound=Section)
@@ -234,8 +238,7 @@ def _locate(setting: Setting, section: Source) -> Source:
         if source.value is None and alias.value is not None:
             return alias
         if alias.value not in (None, source.value):
-            theirs, ours = (HIDDEN, HIDDEN) if setting.is_secret else (alias.value, source.value)
-            alias.reject(theirs, f"but {source.key} is {ours}; give only one of them")
+            alias.reject("set", f"but {source.key} has another value; give only one of them")
     return source
 
 
@@ -265,7 +268,7 @@ def _read_list(setting: Setting, source: Source) -> tuple[object, ...] | None:
         values = (_read_value(setting, item) for item in source.items(indexed=setting.is_section))
         return tuple(value for value in values if value is not None)
     elif source.value is not None:
-        source.reject(repr(source.value), "use a list")
+        source.reject(kind_of(source.value), "use a list")
     return None
 
 
@@ -281,20 +284,47 @@ def _read_value(setting: Setting, source: Source) -> object:
     if kind in (str, Path, Address) and type(value) in (str, int) and value != "":
         return _read_text(setting, source, str(value))
     example = f", such as {setting.default:.16g}" if bounds and isinstance(setting.default, int | float) else ""
-    source.reject(HIDDEN if setting.is_secret else repr(value), f"use {setting.expected}{example}")
+    is_out_of_range = bounds and type(value) in (int, float)
+    shown = value if is_out_of_range else _MALFORMED if setting.choices and isinstance(value, str) else kind_of(value)
+    source.reject(shown, f"use {setting.expected}{example}")
     return None
 
 
 def _read_text(setting: Setting, source: Source, text: str) -> str | Path | Address | None:
-    if setting.kind is Path:
+    """Return the value that a text stands for, or record an error and return None.
+
+    An invalid text is dropped, so that no later error can quote it. An invalid secret is kept, as none is ever quoted.
+    """
+    match = setting.marker(Match)
+    if setting.is_secret:
+        if match and text not in match:
+            source.reject(HIDDEN, match.remedy)
+        elif setting.marker(Confidential) and not _can_split(text):
+            source.reject(HIDDEN, "this is not a URL; percent-encode any /, ?, # or [ in its password")
+        return text
+    if without_logins(text) != text:
+        source.reject("a URL with a user or password in it", "use the settings for credentials")
+    elif setting.kind is Path and ("\n" in text or "-----BEGIN" in text):
+        source.reject("the content of a file", "give the file's path")
+    elif setting.kind is Path:
         return _read_path(source, text)
-    if setting.kind is Address:
-        if (address := Address.parse(text)) is None:
-            source.reject(text, "use host:port, such as 127.0.0.1:8080")
-        return address
-    if (match := setting.marker(Match)) and text not in match:
-        source.reject(HIDDEN if setting.is_secret else text, match.remedy)
-    return text
+    elif setting.kind is Address:
+        if address := Address.parse(text):
+            return address
+        source.reject(_MALFORMED, "use host:port, such as 127.0.0.1:8080")
+    elif match and text not in match:
+        source.reject(_MALFORMED, match.remedy)
+    else:
+        return text
+    return None
+
+
+def _can_split(url: str) -> bool:
+    """Return whether a URL can be parsed. Otherwise, a library would quote a part of its password as a bad port."""
+    try:
+        return split_url(url).port != 0
+    except ValueError:
+        return False
 
 
 def _read_path(source: Source, text: str) -> Path:

@@ -16,12 +16,19 @@ Anyone who has data that such a secret has sealed can test guesses offline. The 
 password in NIST SP 800-63B-4, section 3.1.1.2.
 """
 _SECRET: Final = re.compile(r"(?:.*_)?(?:secret|password|token|credentials|access_key_id|secret_access_key)")
+_LOGIN: Final = re.compile(r"(?<=://)\S*@")
+_PASSWORD: Final = re.compile(r"://[^\s:/]*:(\S+)@")
 _URL: Final = re.compile(r"""\b([a-z]+://)(?:[^\s"/]*@)?([^\s"'/?\\]*)[^\s"\\]*""")
 
 
 def written_secrets(tree: object, key: str = "") -> Iterator[tuple[str, str]]:
-    """Yield the dotted key and value of each literal secret in a configuration, skipping `${NAME}` and key ids."""
+    """Yield the dotted key and value of each literal secret in a configuration, skipping `${NAME}` and key ids.
+
+    The password in a URL counts as a secret, whatever its key.
+    """
     for name, value, is_secret in _texts(tree, key, False):
+        if not is_secret and (password := _PASSWORD.search(value)):
+            value, is_secret = password[1], True
         if is_secret and value and not name.endswith("access_key_id") and not VARIABLE.fullmatch(value):
             yield name, value
 
@@ -63,6 +70,11 @@ def _below(key: str, name: object) -> str:
 def names_a_secret(name: object) -> bool:
     """Return whether the name of a configuration key, such as `password` or `cluster_secret`, denotes a secret."""
     return isinstance(name, str) and _SECRET.fullmatch(name) is not None
+
+
+def without_logins(text: str) -> str:
+    """Return a text without the user and password of any URL in it."""
+    return _LOGIN.sub("", text)
 
 
 def only_hosts(text: str) -> str:

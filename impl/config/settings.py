@@ -1,6 +1,7 @@
 """The root of the configuration, and the rules that involve several sections."""
 
 from collections.abc import Mapping
+from itertools import product
 from pathlib import Path
 from typing import Annotated, Any, ClassVar, Protocol, Self, TypeVar
 
@@ -8,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.errors import ConfigError
-from impl.config.apis import AccessSettings, NativeSettings, S3Settings
+from impl.config.apis import AccessSettings, NativeSettings, S3Settings, is_loopback
 from impl.config.cluster import (
     AuthSettings,
     DiskSettings,
@@ -88,6 +89,10 @@ class ComponentSection(Section, frozen=True):
     def certificates(self, node: NodeSettings) -> Mapping[str, PeerTlsSettings]:
         """Return the certificates that the component uses on a node, by their keys, for `amberio doctor` to check."""
         return {}
+
+    def anonymous_listeners(self) -> tuple[str, ...]:
+        """Return the keys of the addresses at which the component serves data without credentials."""
+        return ()
 
     def external_log(self) -> ExternalLogSettings | None:
         """Return the settings of the external log, if this section configures one."""
@@ -210,6 +215,19 @@ class Settings(Section, frozen=True):
         if node_id is None:
             raise ConfigError(f"it is not clear which node this is; give --node and one of: {known}")
         raise ConfigError(f"there is no node {node_id!r} in initial_cluster.nodes; use one of: {known}")
+
+    def refuse_open_listeners(self) -> None:
+        """Raise ConfigError if a node would serve data to other machines without credentials, and without consent."""
+        keys = [key for section in self.of_components() for key in section.anonymous_listeners()]
+        if self.native.anonymous or (self.s3.enabled and self.s3.anonymous):
+            keys += ["bind_addr", "tls_bind_addr", "grpc_bind_addr"]
+        for node, key in product(() if self.access.anonymous_from_network else self.nodes, keys):
+            if (address := getattr(node, key)) and address.host and not is_loopback(address.host):
+                raise ConfigError(
+                    f"{key} of {node.node_id} is {address}, where `anonymous` would let other machines read and delete "
+                    "everything; remove `anonymous` and use credentials (docs/operate/access.md), listen on 127.0.0.1, "
+                    "or set access.anonymous_from_network if you trust the whole network"
+                )
 
     def validated(self, source: Source) -> Self:
         nodes = tuple(map(self._with_disk, self.nodes))

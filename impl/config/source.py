@@ -1,7 +1,13 @@
-"""A position in a parsed YAML file, and the errors that were found in that file."""
+"""A position in a parsed YAML file, and the errors that were found in that file.
+
+A slip such as a forgotten dash, space or comma can move a secret to any position, even into a key. So an error never
+quotes what does not fit its position, and names only its type (`kind_of`). An unknown key is quoted only if it
+resembles a known one.
+"""
 
 import difflib
-from collections.abc import Callable, Iterable, Mapping
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -9,6 +15,18 @@ from impl.base.errors import ConfigError
 
 HIDDEN: Final = "(hidden)"
 """The placeholder that error messages show instead of a secret value."""
+_WORD: Final = re.compile(r"[\w-]{1,40}", re.ASCII)
+_SIMILARITY_MIN: Final = 0.75
+_CONCEALED_CHARS_MIN: Final = 8
+_KINDS: Final = {
+    dict: "a mapping",
+    list: "a list",
+    str: "a text",
+    bool: "a boolean",
+    int: "a number",
+    float: "a number",
+}
+_NO_VALUES: Final = ("missing", "empty", "an unknown key", *_KINDS.values())
 
 
 class Errors:
@@ -22,16 +40,24 @@ class Errors:
         self._file_name = file_name
         self._hides_values = hides_values
         self._lines: list[str] = []
+        self._variables: dict[str, str] = {}
+
+    def conceal(self, value: str, variable: str) -> None:
+        """Show `${variable}` wherever an error would quote this value from the environment, unless it is very short."""
+        if len(value) >= _CONCEALED_CHARS_MIN:
+            self._variables[value] = f"${{{variable}}}"
 
     def add(self, key: str, value: object, remedy: str) -> None:
         """Record an error in the form "FILE: KEY is VALUE: REMEDY".
 
         A remedy that starts with "but" continues the sentence without a colon, as in `factor is 4 but ...`.
         """
-        if self._hides_values and value not in ("missing", "empty", "an unknown key"):
-            value = HIDDEN
+        shown = self._concealed(str(value))
+        may_be_login = "@" in shown or "?" in shown  # a URL's password or token, however malformed the URL is
+        if may_be_login or (self._hides_values and shown not in _NO_VALUES):
+            shown = HIDDEN
         separator = " " if remedy.startswith("but ") else ": "
-        self._lines.append(f"{self._file_name}: {key} is {str(value)[:200]}{separator}{remedy}")
+        self._lines.append(f"{self._file_name}: {key} is {shown[:200]}{separator}{remedy}")
 
     def gather(self, check: Callable[[], object]) -> None:
         """Call `check`, and record any ConfigError from it instead of letting the error propagate."""
@@ -43,7 +69,12 @@ class Errors:
     def raise_any(self) -> None:
         """Raise ConfigError with one line for each error, if there are any."""
         if self._lines:
-            raise ConfigError("\n".join(self._lines))
+            raise ConfigError(self._concealed("\n".join(self._lines)))
+
+    def _concealed(self, text: str) -> str:
+        for value in sorted(self._variables, key=len, reverse=True):
+            text = text.replace(value, self._variables[value])
+        return text
 
 
 class Source:
@@ -89,7 +120,7 @@ class Source:
         if isinstance(self.value, Mapping):
             return {str(name): value for name, value in self.value.items()}
         if self.value is not None:
-            self.reject(repr(self.value), "use a mapping of keys to values")
+            self.reject(kind_of(self.value), "use a mapping of keys to values")
             self.value = {}
         return {}
 
@@ -115,14 +146,34 @@ class Source:
 
     def reject_unknown(self) -> None:
         """Record an error for every key, here and below, that was never looked up."""
-        for name in self.mapping() if self._children else ():
-            if name not in self._children:
-                self.error(name, "an unknown key", suggest(name, self._children))
+        positions = list(self._walk())
+        declared = {name for position in positions for name in position._children}
+        for position in positions:
+            for number, name in enumerate(position.mapping() if position._children else (), 1):
+                if name not in position._children:
+                    is_misspelt = difflib.get_close_matches(name, declared, 1, _SIMILARITY_MIN)
+                    place = name if is_misspelt and _WORD.fullmatch(name) else f"(key {number})"
+                    position.error(place, "an unknown key", suggest(name, position._children))
+
+    def declared_part(self, key: str) -> str:
+        """Return the longest start of a dotted key that has been looked up. The rest may be a misplaced secret."""
+        starts = (
+            each.key for each in self._walk() if each.key and f"{key}.".startswith((f"{each.key}.", f"{each.key}["))
+        )
+        return max(starts, key=len, default="an unknown section")
+
+    def _walk(self) -> "Iterator[Source]":
+        yield self
         for below in (*self._children.values(), *self._items):
-            below.reject_unknown()
+            yield from below._walk()
 
     def _below(self, value: object, key: str) -> "Source":
         return Source(value, self._errors, self.directory, key, self._root)
+
+
+def kind_of(value: object) -> str:
+    """Return the type of a parsed value in words, such as "a list", for an error that must not quote the value."""
+    return "empty" if value is None or value == "" else _KINDS.get(type(value), "a value of another type")
 
 
 def suggest(name: str, known: Iterable[str]) -> str:

@@ -11,6 +11,7 @@ from impl.base.model import (
     PATH_BYTES_MAX,
 )
 from impl.config.schema import (
+    FITS_A_HEADER,
     GIB,
     Agreed,
     Derived,
@@ -52,14 +53,14 @@ class S3ArchiveSettings(Section, frozen=True):
 
     The default is taken from the environment variable `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`.
     """
-    access_key_id: Annotated[str | None, Key("credentials.access_key_id")] = None
+    access_key_id: Annotated[str | None, Key("credentials.access_key_id"), FITS_A_HEADER] = None
     """The id of the access key for the default origin.
 
     If it is not set, nodes find credentials in their environment, as any AWS client does.
     """
     secret_access_key: Annotated[str | None, Key("credentials.secret_access_key")] = None
     """The secret access key for the default origin. Use `${NAME}` to keep it out of the file."""
-    session_token: Annotated[str | None, Key("credentials.session_token")] = None
+    session_token: Annotated[str | None, Key("credentials.session_token"), FITS_A_HEADER] = None
     """The session token for the default origin, if the access key is temporary."""
     addressing: Literal["auto", "path", "virtual"] = "auto"
     """The position of the bucket's name in the origin's URLs: in the `path`, or in the host name (`virtual`).

@@ -2,11 +2,13 @@
 
 import ssl
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from impl.base.errors import ConfigError
+from impl.base.text import BadText, read_text
 from impl.config.schema import Section
+from impl.host.anonymous_files import anonymous_file
 from impl.host.private_files import exposed_mode
 
 
@@ -136,6 +138,27 @@ def peer_context(settings: PeerTlsSettings, *, is_server: bool, section: str = "
     return context
 
 
+def client_context(ca_file: Path | None) -> ssl.SSLContext:
+    """Return a context that trusts the authorities in a file, or else those of the machine.
+
+    Raises BadText or OSError if the file is unusable.
+    """
+    if ca_file is None:
+        return ssl.create_default_context()
+    with for_openssl(ca_file) as authorities:
+        return ssl.create_default_context(cafile=authorities)
+
+
+@contextmanager
+def for_openssl(file: Path) -> Iterator[str]:
+    """Yield the path of a nameless copy of a PEM file in UTF-8, because `ssl` loads keys only from files.
+
+    Raises BadText or OSError if the file cannot be read as text.
+    """
+    with anonymous_file(read_text(file).encode()) as copy:
+        yield f"/dev/fd/{copy.fileno()}"
+
+
 def _refuse(errors: Sequence[str]) -> None:
     if errors:
         raise ConfigError("\n".join(errors))
@@ -143,10 +166,11 @@ def _refuse(errors: Sequence[str]) -> None:
 
 def _load_authority(context: ssl.SSLContext, file: Path, section: str) -> Sequence[str]:
     """Load the trusted authorities into a context, and return the error messages, which are empty on success."""
-    if errors := [*_check(file, f"{section}.ca_file", b"-----BEGIN CERTIFICATE-----", "a certificate")]:
+    if errors := [*_check(file, f"{section}.ca_file", "-----BEGIN CERTIFICATE-----", "a certificate")]:
         return errors
     try:
-        context.load_verify_locations(file)
+        with for_openssl(file) as authorities:
+            context.load_verify_locations(authorities)
     except ssl.SSLError as error:
         return [f"{section}.ca_file is {file}: it is not valid PEM: {error.reason}"]
     return []
@@ -156,15 +180,16 @@ def _load(context: TlsContext, settings: TlsSettings, section: str) -> Sequence[
     """Load a certificate and its key into a context, and return the error messages, which are empty on success."""
     certificate, key = settings.certificate_file, settings.key_file
     errors = [
-        *_check(certificate, f"{section}.certificate_file", b"-----BEGIN CERTIFICATE-----", "a certificate"),
-        *_check(key, f"{section}.key_file", b" PRIVATE KEY-----", "a private key"),
+        *_check(certificate, f"{section}.certificate_file", "-----BEGIN CERTIFICATE-----", "a certificate"),
+        *_check(key, f"{section}.key_file", " PRIVATE KEY-----", "a private key"),
     ]
     if key.exists() and (mode := exposed_mode(key)):
         errors.append(f"{section}.key_file is {key}: others can read it (mode {mode}); chmod 600 it")
     if errors:
         return errors
     try:
-        context.load_cert_chain(certificate, key, password=lambda: b"")  # else an encrypted key asks at the terminal
+        with for_openssl(certificate) as chain, for_openssl(key) as private:
+            context.load_cert_chain(chain, private, password=lambda: b"")  # else an encrypted key asks at the terminal
     except ssl.SSLError as error:
         return [_explain(settings, section, error)]
     with suppress(ValueError, OSError):  # OpenSSL accepts certificates that cryptography does not
@@ -175,19 +200,22 @@ def _load(context: TlsContext, settings: TlsSettings, section: str) -> Sequence[
 def _expiry_s(settings: TlsSettings) -> float:
     from cryptography.x509 import load_pem_x509_certificates  # lazy import: slow, and a node may have no TLS
 
-    chain = load_pem_x509_certificates(settings.certificate_file.read_bytes())
+    chain = load_pem_x509_certificates(read_text(settings.certificate_file).encode())
     ends = [each.not_valid_after_utc for each in chain]
     if isinstance(settings, PeerTlsSettings):
         # while an authority is replaced, the file also has one that no longer matters
-        authorities = load_pem_x509_certificates(settings.ca_file.read_bytes())
+        authorities = load_pem_x509_certificates(read_text(settings.ca_file).encode())
         own = [each for each in authorities if each.subject == chain[-1].issuer]
         ends.append(max(each.not_valid_after_utc for each in own or authorities))
     return min(ends).timestamp()
 
 
-def _check(file: Path, name: str, marker: bytes, kind: str) -> Iterator[str]:
+def _check(file: Path, name: str, marker: str, kind: str) -> Iterator[str]:
     try:
-        text = file.read_bytes()
+        text = read_text(file)
+    except BadText as error:
+        yield f"{name} is {error}"
+        return
     except OSError as error:
         yield f"{name} is {file}: cannot be read: {error.strerror}; give the path of a PEM file"
         return
@@ -202,7 +230,7 @@ def _explain(settings: TlsSettings, section: str, error: ssl.SSLError) -> str:
             f"{section}.key_file is {key}: it is not the key of the first certificate in {certificate}; give the key "
             "that this certificate was made with, and put the node's own certificate first"
         )
-    if b"ENCRYPTED" in key.read_bytes():
+    if "ENCRYPTED" in read_text(key):
         return f"{section}.key_file is {key}: it is encrypted; decrypt it (openssl pkey -in {key.name} -out plain.key)"
     files = f"{section}.certificate_file is {certificate}, {section}.key_file {key}"
     return f"{files}: one is not valid PEM: {error.reason or error}"

@@ -8,13 +8,14 @@ import asyncio
 import ssl
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from typing import Final, TypeVar
-from urllib.parse import urlsplit
 
 import aiohttp
 import msgspec
 
 from impl.base.errors import ConfigError
+from impl.base.text_limits import split_url
 from impl.config.cluster import EtcdSettings
+from impl.config.tls import client_context, for_openssl
 
 ATTEMPTS_IN_TIMEOUT: Final = 3
 """The maximum number of endpoints among which a request's timeout is divided.
@@ -269,7 +270,7 @@ class EtcdClient:
                 is_in_doubt |= error.is_in_doubt
             if self.endpoint == endpoint:  # or a concurrent request has moved on already
                 self.endpoint = endpoints[(endpoints.index(endpoint) + 1) % len(endpoints)]
-        causes = "; ".join(f"{urlsplit(endpoint).netloc}: {error}" for endpoint, error in failures.items())
+        causes = "; ".join(f"{split_url(endpoint).netloc}: {error}" for endpoint, error in failures.items())
         raise EtcdError(
             f"etcd does not answer: {causes}; check {self._section}.endpoints, or start it", is_in_doubt=is_in_doubt
         )
@@ -306,7 +307,7 @@ class EtcdClient:
             failure = msgspec.json.decode(content, type=_Failure)
         except msgspec.DecodeError:
             failure = _Failure(0, f"HTTP status {status} and {content[:200]!r}, unlike etcd 3.4 or later")
-        where, text = f"etcd at {urlsplit(endpoint).netloc}", failure.message[:300]
+        where, text = f"etcd at {split_url(endpoint).netloc}", failure.message[:300]
         if failure.code == OUT_OF_RANGE and target == "kv/compaction":
             return msgspec.json.decode(b"{}", type=kind)  # it has been compacted already
         if failure.code == RESOURCE_EXHAUSTED and "space exceeded" in text:
@@ -336,10 +337,12 @@ def _tls_context(settings: EtcdSettings, section: str) -> ssl.SSLContext | None:
         return None
     files = f"ca_file is {settings.ca_file}"
     try:
-        context = ssl.create_default_context(cafile=settings.ca_file)
+        context = client_context(settings.ca_file)
         files = f"certificate_file is {settings.certificate_file}, and key_file {settings.key_file}"
         if settings.certificate_file is not None:
-            context.load_cert_chain(settings.certificate_file, settings.key_file, password="")
+            key_file = settings.key_file or settings.certificate_file
+            with for_openssl(settings.certificate_file) as chain, for_openssl(key_file) as key:
+                context.load_cert_chain(chain, key, password="")
     except OSError as error:
         raise ConfigError(f"{section}.{files}: {error.strerror}; use readable PEM, without a password") from None
     return context

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from impl.base.errors import KeyUnavailable, NoSuchMasterKey
+from impl.base.text import BadText, read_text
 from impl.config.storage import VaultSettings
 
 REQUEST_CONCURRENCY: Final = 16
@@ -78,6 +79,8 @@ class Vault:
             async with asyncio.timeout(self._settings.timeout_s):  # includes the wait for a thread
                 loop = asyncio.get_running_loop()
                 status, response = await loop.run_in_executor(self._threads, self._post, target, fields)
+        except BadText as error:
+            raise KeyUnavailable(f"encryption.vault.token_file is {error}") from None
         except self._failures as error:  # only its type: its text may quote the token
             raise KeyUnavailable(
                 f"the request to Vault failed ({type(error).__name__}); check encryption.vault"
@@ -89,7 +92,7 @@ class Vault:
 
     def _post(self, target: str, fields: dict[str, str]) -> tuple[int, _Response]:
         settings = self._settings
-        token = settings.token_file.read_text(encoding="ascii").strip() if settings.token_file else settings.token
+        token = read_text(settings.token_file).strip() if settings.token_file else settings.token
         headers = {"X-Vault-Token": token} | ({"X-Vault-Namespace": settings.namespace} if settings.namespace else {})
         url = f"{settings.address}/v1/{settings.mount}/{target}"
         with self._http.request("POST", url, json=fields, headers=headers, preload_content=False) as response:

@@ -32,8 +32,15 @@ class NodeEnvironment:
     """A function that returns an object which measures the space of a data directory."""
     lock: Callable[[Path], HeldLock]
     """A function that locks a data directory, and raises DirectoryInUse if another process has done so."""
+    is_copy: Callable[[Path], bool] = lambda directory: False
+    """A function that returns whether a data directory was copied since `stamp_birth` (impl/host/birth_stamp.py).
+
+    By default no copy is recognised, as on a file system without birth times.
+    """
+    stamp_birth: Callable[[Path], None] = lambda directory: None
     is_new: bool = False
     """True if the caller guarantees that the disks were never used.
 
-    The node then does not ask other nodes whether it has lost an earlier disk (startup/bootstrap.py).
+    The node then does not ask other nodes whether it has lost an earlier disk (startup/bootstrap.py). Nor does it
+    learn a random cluster id, so the caller must give each cluster a record with an id of its own.
     """

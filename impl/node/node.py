@@ -10,6 +10,7 @@ from impl.base.errors import InvalidArgument
 from impl.base.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
+    WHOLE_OBJECT,
     Applied,
     Attributes,
     DiskStatus,
@@ -29,7 +30,7 @@ from impl.node.versions.reading import indexed_body
 from impl.protocol.change import Result, is_attempt_of, resolved
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
-from impl.protocol.operations import READ, Amend, Condition, Delete, Mark, Put, Write
+from impl.protocol.operations import NO_CONDITION, READ, Amend, Condition, Delete, Mark, Put, Write
 from impl.protocol.retention import Clearance, QuorumTime
 from impl.protocol.write_ids import Attempt
 
@@ -95,7 +96,8 @@ class Node:
     def quorum_time(self) -> QuorumTime:
         """Return bounds on the current time that rest on the clocks of a majority of the nodes.
 
-        Use them where one wrong clock must not destroy data, as for retention and expiry.
+        Use them where one wrong clock must not destroy data, as for retention and expiry. A new version gets the later
+        bound as its time, because lifecycle rules count its age, and that of the version which it supersedes, from it.
         """
         return self._context.liveness.clocks.quorum_time()
 
@@ -168,7 +170,7 @@ class Node:
             etag=stored.etag,
             size_bytes=stored.size_bytes,
             content_type=content_type,
-            updated_at_ms=self._clock.now_ms(),
+            updated_at_ms=self.quorum_time().latest_ms,
             body=stored.body,
             parts=stored.parts,
             attributes=attributes,
@@ -205,9 +207,11 @@ class Node:
         Raises:
             Locked: An object lock protects the version. The other errors are as for `put`.
         """
+        # A version's id is never reused, so a late attempt to remove that version can remove nothing else.
+        is_idempotent = version not in (NULL_VERSION, WHOLE_OBJECT) and condition == NO_CONDITION
         change = Delete(
             write_id=write_id or self._random.token(),
-            attempt=_attempt(write_id),
+            attempt=None if is_idempotent else _attempt(write_id),
             condition=condition,
             updated_at_ms=self._clock.now_ms(),
             version=version,
@@ -228,7 +232,7 @@ class Node:
             write_id=write_id or self._random.token(),
             attempt=_attempt(write_id),
             condition=condition,
-            updated_at_ms=self._clock.now_ms(),
+            updated_at_ms=self.quorum_time().latest_ms,
             versioned=versioned,
         )
         return await self._change(path, change)

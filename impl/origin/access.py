@@ -16,8 +16,8 @@ from impl.origin.bucket.tree import check_root
 from impl.origin.cache import Cache, open_store
 from impl.origin.connections import Origins, Unseal
 from impl.origin.environment import OriginEnvironment
-from impl.origin.exclusive.backlog import Backlogs
 from impl.origin.exclusive.fetcher import Fetcher
+from impl.origin.exclusive.order.backlog import Backlogs
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import was_there_before

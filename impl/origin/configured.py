@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable
 from zlib import crc32
 
+from impl.base.errors import ConfigError
 from impl.config.settings import Settings
 from impl.config.tiers import DEFAULT_START, S3ArchiveSettings, mode_by_rules
 from impl.origin.definition import AccessKey, Location, Origin
@@ -22,6 +23,8 @@ def default_origin(settings: Settings) -> Origin | None:
         location = Location(prefix=section.key_prefix, directory=os.path.normpath(section.directory.absolute()))
     else:
         endpoint = s3.endpoint_url or os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
+        if endpoint and "@" in endpoint:  # logs and admin responses show the endpoint
+            raise ConfigError("AWS_ENDPOINT_URL or AWS_ENDPOINT_URL_S3 has a user or password in it; remove that")
         location = Location(
             s3.bucket,
             section.key_prefix,

@@ -36,6 +36,7 @@ from impl.origin.definition import (
 from impl.origin.environment import OriginEnvironment
 
 PROBE_S: Final = 5.0
+PROBE_SUFFIX: Final = ".amberio-probe"
 
 Unseal = Callable[[str, str], bytes]
 """A function that decrypts a sealed secret, given the sealed text and its context; see `ClusterKeys.open`."""
@@ -140,6 +141,21 @@ class Origins(Job):
             current(), self.link(bucket), lambda: self.client(bucket, current()), was_there=was_there
         )
 
+    async def open_former(self, origin: Origin) -> RemoteBucket:
+        """Return an exclusive origin that this cluster is leaving, as a bucket which the caller must close.
+
+        A former default origin gets the key of the present one, but only at the same endpoint. Raises the errors of
+        `key_of`.
+        """
+        if origin.credentials != "configuration" or origin.location.directory:
+            return self.connector.open(origin, await self.key_of(origin))
+        if (
+            not (self._configured_key and self.default)
+            or self.default.location.endpoint_url != origin.location.endpoint_url
+        ):
+            raise OriginUnavailable("the configuration no longer has the origin's key")
+        return self.connector.open(origin, self._configured_key)
+
     async def key_of(self, origin: Origin) -> AccessKey | None:
         """Return an origin's stored or configured access key, or None if it is anonymous or uses the machine's.
 
@@ -214,10 +230,16 @@ def without_links(location: Location) -> Location:
 
 
 async def _probe_writes(client: OriginClient) -> None:
-    """After a client's write was denied, find out whether the origin denies all writes or only that key."""
-    if client.link.is_write_denied:
-        is_written = client.origin.is_shared and not client.origin.is_read_only
-        client.link.note_writes(await write_denial(client) if is_written else None)
+    """After a client's write was denied, find out whether the origin denies all writes or only some keys.
+
+    A policy may deny the usual key of test writes too. The second test is therefore beside a key that was written.
+    """
+    if not client.link.is_write_denied:
+        return
+    denial = await write_denial(client) if client.origin.is_shared and not client.origin.is_read_only else None
+    if denial and (written := client.link.last_written) and written[0].id == client.origin.id:
+        denial = await write_denial(client, written[1] + PROBE_SUFFIX)
+    client.link.note_writes(denial)
 
 
 async def _probe_store(client: OriginClient) -> None:

@@ -31,6 +31,8 @@ RESERVED: Final = ".amberio/"
 """The folder, below an origin's prefix, for the cluster's versions and own state. No client can name a key in it."""
 SITE_START: Final = RESERVED + "site/"
 """The folder, below an origin's prefix, that holds the fence and the checkpoint."""
+MANIFEST_KEY: Final = SITE_START + "manifest"
+"""The key of the checkpoint's root object."""
 UNPACKING: Final = "x-amz-meta-snowball-auto-extract"
 """The metadata that makes MinIO unpack a body into objects anywhere in its bucket. The cluster never sends it."""
 
@@ -306,7 +308,16 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def is_reserved(key: str) -> bool:
-    """Return whether a key is in the cluster's reserved folder `.amberio/`.
+    """Return whether a key is in a folder `.amberio/` at any depth, so that no client may write it at an origin.
+
+    A nested folder may hold the fence and the checkpoint of another site, whose prefix need not end with a slash. It
+    may also hold objects that clients stored before release 1.5, so it can be read, unlike that of `is_hidden`.
+    """
+    return RESERVED[:-1] in key and (SITE_START in key or RESERVED[:-1] in key.replace("\\", "/").split("/"))
+
+
+def is_hidden(key: str) -> bool:
+    """Return whether a key is in the cluster's own folder `.amberio/`, which clients can neither write nor see.
 
     Keys also count if a store that treats them as paths would resolve them to that folder or into it, such as
     `a/../.amberio/x`.

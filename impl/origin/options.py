@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Annotated, Final, Literal, get_args
-from urllib.parse import urlsplit
 
 import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
 from impl.base.errors import InvalidArgument
+from impl.base.text_limits import split_url
 from impl.config.tiers import KMS, KMS_KEY_ID, ModeRule, OriginEncryption
 from impl.origin.definition import REGION, Location, Origin, OriginMode
 
@@ -314,13 +314,13 @@ def with_url(location: Location, url: str) -> Location:
 
 def _is_http_url(url: str) -> bool:
     with suppress(ValueError):  # the port or the IPv6 address is invalid
-        return bool(_ENDPOINT.fullmatch(url)) and urlsplit(url).port != 0
+        return bool(_ENDPOINT.fullmatch(url)) and split_url(url).port != 0
     return False
 
 
 def _checked_endpoint(url: str) -> str | None:
     if url and not _is_http_url(url):
-        raise InvalidArgument(f'endpoint_url is {url[:200]!r}; use a URL such as https://host:9000, or "" for AWS')
+        raise InvalidArgument('endpoint_url is not valid; use a URL such as https://host:9000, or "" for AWS')
     return url.rstrip("/") or None
 
 

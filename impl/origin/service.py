@@ -3,7 +3,7 @@
 from impl.node.context import NodeContext
 from impl.origin.cache import Cache
 from impl.origin.disk.file import Usage
-from impl.origin.exclusive.backlog import Backlogs
+from impl.origin.exclusive.order.backlog import Backlogs
 from impl.origin.exclusive.tiering import Tiering
 from impl.origin.pages import calls
 from impl.origin.pages.calls import Key, NodeCalls, NodeReport, OriginCall

@@ -444,12 +444,14 @@ def _majority_at(name: str, scans: Sequence[Scan], majority: int) -> Description
 def age_s(note: Note, now: Note) -> float:
     """Return the seconds between two notes, by the wall clock or the monotonic clock, whichever advanced more.
 
-    The monotonic clock stops while a machine is suspended, and is ignored if the notes are from different processes.
+    The monotonic clock stops while a machine is suspended, and begins again when it boots. So between two processes
+    it gives only a lower bound, which still holds if the wall clock was set back.
     """
-    wall_s = (now.wall_ms - note.wall_ms) / 1000
+    wall_s, monotonic_s = (now.wall_ms - note.wall_ms) / 1000, now.monotonic_s - note.monotonic_s
     if note.process == now.process:
-        return max(wall_s, now.monotonic_s - note.monotonic_s)
-    return wall_s if wall_s >= 0 else UNKNOWN_AGE_S
+        return max(wall_s, monotonic_s)
+    at_least_s = monotonic_s if monotonic_s >= 0 else now.monotonic_s
+    return max(wall_s, at_least_s) if wall_s >= 0 else UNKNOWN_AGE_S
 
 
 def partition_of(origin_id: str, key: str, block: int = 0) -> int:

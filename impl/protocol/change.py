@@ -21,7 +21,7 @@ from impl.base.model import (
     attribute,
     head_of,
 )
-from impl.protocol import origin_fields
+from impl.protocol import order, origin_fields
 from impl.protocol.etags import legacy_etag, md5_etag
 from impl.protocol.events import ConditionKind, Operation, Outcome
 from impl.protocol.operations import (
@@ -31,6 +31,7 @@ from impl.protocol.operations import (
     Assign,
     Change,
     Delete,
+    DropKept,
     Evict,
     Forget,
     Import,
@@ -39,7 +40,10 @@ from impl.protocol.operations import (
     Rearrangement,
     Recode,
     Release,
+    ReleaseKept,
     Rewrite,
+    Seal,
+    Spill,
     Write,
 )
 from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of, may_relock, may_remove
@@ -142,6 +146,17 @@ def removes_current(change: Write, head: Head) -> bool:
 def is_overwrite(change: Write) -> bool:
     """Return whether a write is a put without a condition."""
     return isinstance(change, Put) and change.condition.kind == "none"
+
+
+def needs_exact_stamp(change: Write, terms: order.Queueing) -> bool:
+    """Return whether a write in write-back mode must ask the nodes for its stamp (order.py).
+
+    That is so if it may be a new key that waits. A deletion asks for the sake of a put that may follow it.
+    """
+    if isinstance(change, Delete | Mark):
+        return True
+    may_create = change.condition.kind in ("absent", "etag_is_not", "generation_is")
+    return type(change) is Put and (may_create or terms.is_copy or terms.is_log_entry)
 
 
 def admitted_etag(change: Change) -> str:
@@ -287,9 +302,18 @@ def _rearranged(change: Rearrangement, found: Head) -> Head:
             return released(with_index(found, change.id_base + found.generation), change.flushed)
         case Admit() if generation and change.etag:
             is_meant = not found.is_imported if change.generation is None else change.generation == generation
-            return origin_fields.admitted(found, change.etag) if is_meant else found
+            if is_meant and (ordered := order.replacing(found, change.precedes) if change.precedes else found):
+                return origin_fields.admitted(ordered, change.etag)
         case Assign() if 0 < generation == change.generation:
-            return origin_fields.assigned(found, change.origin)
+            return order.assigned(origin_fields.assigned(found, change.origin), change.is_write_back)
+        case Seal():
+            return order.sealed(found)
+        case ReleaseKept():
+            return order.without_kept(found, change.generation, change.successor)
+        case DropKept() if generation == change.generation:
+            return msgspec.structs.replace(found, kept=())
+        case Spill():
+            return order.spilled(found, change.generation)
         case Evict() if 0 < generation == change.generation:
             return origin_fields.evicted(found)
     return found
@@ -302,7 +326,18 @@ def _with_origin_fields(change: Write, found: Head | None, head: Head) -> Head:
     head = origin_fields.with_hidden(change.terms, head)
     if isinstance(change, Forget):
         return origin_fields.dropped(head)
-    return origin_fields.with_lineage(change.terms, found, head)
+    head = origin_fields.with_lineage(change.terms, found, head)
+    if change.is_flush or not head.origin:
+        return head
+    return order.queued(change.terms.queueing, _kind(change, found), before, head)
+
+
+def _kind(change: Write, found: Head | None) -> order.Kind:
+    if isinstance(change, Amend | Rewrite):
+        return "amendment"
+    if isinstance(change, Put):
+        return "put" if change.condition.kind == "none" else "conditional"
+    return "removal" if isinstance(change, Mark) or found is None or removes_current(change, found) else "amendment"
 
 
 def _recoded(found: Head, parts: tuple[PartRef, ...]) -> Head:
@@ -312,7 +347,8 @@ def _recoded(found: Head, parts: tuple[PartRef, ...]) -> Head:
         return tuple(by_digest.get(ref.digest, ref) for ref in refs)
 
     older = tuple(msgspec.structs.replace(version, parts=recoded(version.parts)) for version in found.older)
-    return msgspec.structs.replace(found, parts=recoded(found.parts), older=older)
+    kept = tuple(msgspec.structs.replace(head, parts=recoded(head.parts)) for head in found.kept)
+    return msgspec.structs.replace(found, parts=recoded(found.parts), older=older, kept=kept)
 
 
 def _lock_at_stake(change: Write, found: Head | None) -> ObjectLock:

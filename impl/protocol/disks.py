@@ -8,7 +8,8 @@ A disk that is out of service is *excluded* by a table that is written twice. Th
 crash kept from the others, and the second write has a higher sequence number than that table.
 
 Each disk has a database with the registers of its slots. On a node that holds the only replica, that database can also
-have copies on other disks.
+have copies on other disks. Two disjoint sets of disks could then each serve the same slots, so the node needs half of
+its disks to go on, and more than half to start (`may_continue`, `may_start`).
 """
 
 from collections import Counter
@@ -126,6 +127,24 @@ def is_complete(table: DiskTable, out: Collection[int]) -> bool:
     each of them.
     """
     return all(0 < at.excluded_at < table.sequence if at.number in out else not at.excluded_at for at in table.disks)
+
+
+def may_continue(table: DiskTable, serving: Collection[int]) -> bool:
+    """Return whether a running node may write a disk table with only the disks in `serving`.
+
+    A mirrored database takes no commit without a failed copy until a table has dropped that copy. So the disks that
+    lack a commit are at most half of all, which is too few for `may_start`.
+    """
+    return table.copies == 1 or 2 * len(serving) >= len(table.disks)
+
+
+def may_start(table: DiskTable, present: Collection[int]) -> bool:
+    """Return whether the disks in `present`, whose newest table is `table`, include one that was in service last.
+
+    Exactly half of the disks suffice only if their table excludes all others, so that they are the half that went on.
+    """
+    are_others_excluded = all(disk.excluded_at for disk in table.disks if disk.number not in present)
+    return table.copies == 1 or 2 * len(present) + are_others_excluded > len(table.disks)
 
 
 def was_used_apart(table: DiskTable, number: int, own: DiskTable) -> bool:

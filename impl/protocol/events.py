@@ -20,7 +20,7 @@ from impl.protocol.origin_events import OriginEvent
 from impl.protocol.site_events import SiteEvent
 from impl.protocol.stripe_events import StripeEvent
 
-SCHEMA: Final = 2
+SCHEMA: Final = 3
 """The format number of traces, and of the other files in a trace directory. Raise it whenever an event changes."""
 
 Operation = Literal["put", "mark", "delete", "amend", "read"]
@@ -65,7 +65,7 @@ class RequestLine(Line, frozen=True, kw_only=True):
 class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start", omit_defaults=True):
     """The first line of a trace file, which identifies the process, its cluster and the version of the format."""
 
-    schema: Literal[2]
+    schema: Literal[3]
     cluster_id: str
     nodes: NodeIds
     share: Annotated[float | None, Meta(description="of the paths that are traced, if not all")] = None
@@ -412,7 +412,8 @@ class Recall(Event, frozen=True, tag="Recall", kw_only=True):
 class Probe(Event, frozen=True, tag="Probe", kw_only=True):
     """A node checks which object the origin holds for a path whose head was chosen at the ballot `accepted`.
 
-    `found_generation` is 0 for an object that this cluster is not known to have written.
+    `found_generation` is 0 for an object that this cluster is not known to have written. If `is_kept` is true, the
+    probe is for a head that the chosen one keeps, and `generation` and `kept_etag` are those of the kept head.
     """
 
     accepted: Ballot
@@ -421,6 +422,8 @@ class Probe(Event, frozen=True, tag="Probe", kw_only=True):
     found_present: bool
     found_generation: Count
     found_etag: str | None
+    is_kept: bool = False
+    kept_etag: str | None = None
 
 
 class Admit(Event, frozen=True, tag="Admit", kw_only=True):

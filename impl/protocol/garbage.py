@@ -114,9 +114,9 @@ def on_collect(
     return AcceptorStep(left, True, collect, forgets=True)
 
 
-def named_by(head: Head) -> Iterator[Version]:
-    """Yield the versions in a head whose bodies are stored as parts."""
-    for version in head.versions:
+def named_by(head: Head) -> Iterator[Version | Head]:
+    """Yield the versions and the kept heads in a head whose bodies are stored as parts."""
+    for version in head.bodies:
         if version.parts:
             yield version
 

@@ -119,6 +119,21 @@ def may_have_undone(sent: Head, newest: Head) -> bool:
     return not sent.deleted and _may_equal(_fingerprints(sent, _parts(sent))[0], _fingerprints(newest, _parts(newest)))
 
 
+def is_reversible(head: Head) -> bool:
+    """Return whether a delayed request for an earlier head could undo this head, although its condition is checked.
+
+    The condition can hold only if the origin has no object, or has bytes that it has had before. For example, a change
+    of tags keeps the bytes. A head that has replaced an object with different bytes is safe.
+    """
+    if is_first(head):
+        return False
+    if head.deleted or lineage_of(head).has_returned or len(head.recent) < 2:
+        return True
+    before, last = head.recent[-2:]
+    has_other_md5 = is_md5(before.etag or "") and is_md5(last.etag or "") and before.etag != last.etag
+    return not (before.is_put and last.is_put and (has_other_md5 or before.size_bytes != last.size_bytes))
+
+
 def is_md5(etag: str) -> bool:
     """Return whether an unquoted ETag looks like an MD5, that is, consists of 32 lowercase hexadecimal digits."""
     return bool(_MD5.fullmatch(etag))

@@ -9,7 +9,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from impl.base.model import NULL_VERSION, Attributes, PartRef, Pending, VersionIndex
+from impl.base.model import NULL_VERSION, Attributes, Head, PartRef, Pending, VersionIndex
 from impl.protocol.events import ConditionKind, Operation
 from impl.protocol.origin_fields import NO_ORIGIN, OriginTerms
 from impl.protocol.retention import NO_CLEARANCE, Clearance
@@ -152,17 +152,46 @@ class Release(msgspec.Struct, frozen=True):
 class Admit(msgspec.Struct, frozen=True):
     """A change that allows shipments to replace the origin's object with this ETag (spec: Admit of Tiering.tla).
 
-    The change applies only to the head with `generation` or, if that is None, to any head that was not imported.
+    The change applies only to the head with `generation` or, if that is None, to any head that was not imported. If
+    `precedes` is not 0, the object is an earlier version, so the put with that generation turns out to be an overwrite.
     """
 
     etag: str
     generation: int | None = None
+    precedes: int = 0
 
 
 class Assign(msgspec.Struct, frozen=True):
     """A change that gives a head an origin, and so queues it for shipping, if the head still has `generation`."""
 
     origin: str
+    generation: int
+    is_write_back: bool = False
+
+
+class Seal(msgspec.Struct, frozen=True):
+    """A change after which the current head is kept and shipped even if it is replaced. Spec: Seal of Order.tla."""
+
+
+class ReleaseKept(msgspec.Struct, frozen=True):
+    """A change that removes the first kept head if it has `generation`. Spec: Release of Order.tla.
+
+    `successor` comes from that head's own register, if the head is spilled.
+    """
+
+    generation: int
+    successor: Head | None = None
+
+
+class DropKept(msgspec.Struct, frozen=True):
+    """An operator's change that gives up all kept heads, if the head still has `generation`."""
+
+    generation: int
+
+
+class Spill(msgspec.Struct, frozen=True):
+    """A change that removes the kept head with `generation` from a long chain, once it has its own register."""
+
     generation: int
 
 
@@ -176,7 +205,7 @@ class Evict(msgspec.Struct, frozen=True):
 
 
 Write = Put | Mark | Delete | Amend
-Rearrangement = Read | Recode | Release | Admit | Assign | Evict
+Rearrangement = Read | Recode | Release | Admit | Assign | Evict | Seal | ReleaseKept | DropKept | Spill
 Change = Write | Rearrangement
 
 READ: Final = Read()
@@ -185,3 +214,8 @@ READ: Final = Read()
 def with_terms(change: Write, **fields: object) -> Write:
     """Return the same write with these fields of its `OriginTerms` replaced."""
     return msgspec.structs.replace(change, terms=msgspec.structs.replace(change.terms, **fields))
+
+
+def with_queueing(change: Write, **fields: object) -> Write:
+    """Return the same write with these fields of its `Queueing` replaced."""
+    return with_terms(change, queueing=msgspec.structs.replace(change.terms.queueing, **fields))

@@ -1,6 +1,7 @@
-"""The trace events of lookups and cached pages, named after the actions of Lookup.tla and Pages.tla.
+"""The trace events of lookups, cached pages and the order of shipping.
 
-They are written only if all paths are traced. See events.py for the format.
+They are named after the actions of Lookup.tla, Pages.tla and Order.tla, and are written only if all paths are traced.
+See events.py for the format.
 """
 
 from typing import Annotated, ClassVar, Literal
@@ -9,6 +10,7 @@ import msgspec
 from msgspec import Meta
 
 Place = Annotated[str, Meta(description="the offset of a page and a digest of its bytes, as offset:digest")]
+Awaited = Annotated[int, Meta(description="the lowest rank to wait for: 2 for overwrites, 3 for new keys")]
 Source = Literal["origin", "peer", "list", "index"]
 Published = Literal["object", "missing", "unknown", "no_index"]
 
@@ -92,4 +94,88 @@ class Send(_OfPages, frozen=True, kw_only=True):
     """A node gives cached pages to a reader that has asked for this version."""
 
 
-OriginEvent = Ask | Import | Answer | Forget | Fetch | Send
+class _OfOrder(_Event, frozen=True, kw_only=True):
+    queue: Annotated[str, Meta(description="identifies one bucket in one incarnation of a node")]
+
+
+class Enqueue(_OfOrder, frozen=True, kw_only=True):
+    """A replica has accepted a head with this `stamp`, or has recorded a shipment.
+
+    `new_key` is the lowest stamp of the path's unshipped new keys, or null. `overwrite` counts its overwrites, too.
+    """
+
+    subject: str
+    overwrite: int | None
+    new_key: int | None
+    stamp: int
+
+
+class _Report(_OfOrder, frozen=True, kw_only=True):
+    rank: Awaited
+    stamp: Annotated[int, Meta(description="above the stamps of all writes that the reporting node has accepted")]
+    oldest: Annotated[int | None, Meta(description="no write of the rank is queued below it; null if none is queued")]
+
+
+class ReportOldest(_Report, frozen=True, kw_only=True):
+    """A node responds to a poll for its oldest unshipped write."""
+
+
+class _OfChange(_OfOrder, frozen=True, kw_only=True):
+    subject: str
+    generation: int
+    awaits: Awaited
+
+
+class AwaitBarrier(_OfChange, frozen=True, kw_only=True):
+    """A node makes a change wait for earlier writes. `stamp` is null unless the change has an exact stamp."""
+
+    ticket: str
+    stamp: int | None
+
+
+class BeginPoll(_OfOrder, frozen=True, kw_only=True):
+    """A node is about to ask all nodes for their oldest unshipped writes."""
+
+    rank: Awaited
+
+
+class Replicas(msgspec.Struct, frozen=True):
+    """A set of replicas, and the size of its write quorums."""
+
+    nodes: tuple[str, ...]
+    quorum: int
+
+
+class LearnReplicas(_OfOrder, frozen=True, kw_only=True):
+    """A node's polls must overlap the write quorums of these sets. There are none without a prefix in write-back."""
+
+    sets: tuple[Replicas, ...]
+
+
+class ReceiveReport(_Report, frozen=True, kw_only=True):
+    """A node has the response of `peer` to its poll."""
+
+    peer: str
+
+
+class _OfTicket(_OfOrder, frozen=True, kw_only=True):
+    ticket: str
+    stamp: int
+
+
+class TakeStamp(_OfTicket, frozen=True, kw_only=True):
+    """A node gives a waiting change an exact stamp, from the responses to its poll."""
+
+
+class Pass(_OfTicket, frozen=True, kw_only=True):
+    """A node finds that a change need wait no longer, because no write that it needs is queued below its stamp."""
+
+
+class ShipChange(_OfChange, frozen=True, kw_only=True):
+    """A node sends a change to the origin that has had to wait for earlier writes."""
+
+
+OrderEvent = (
+    Enqueue | ReportOldest | AwaitBarrier | BeginPoll | LearnReplicas | ReceiveReport | TakeStamp | Pass | ShipChange
+)
+OriginEvent = Ask | Import | Answer | Forget | Fetch | Send | OrderEvent

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from impl.base.model import HIDES, Head, PartRef
 from impl.protocol.lineage import admitting, following
+from impl.protocol.order import Queueing
 from impl.protocol.versions import is_flushed
 
 
@@ -30,6 +31,7 @@ class OriginTerms(msgspec.Struct, frozen=True):
     """The ids, or the beginnings of the ids, of all origins that serve the path now, or None if they are unknown."""
     hides: str = ""
     """The id of the bucket's own origin at which the path is looked up now, or "" for none."""
+    queueing: Queueing = Queueing()
 
 
 NO_ORIGIN: Final = OriginTerms()
@@ -120,7 +122,7 @@ def evicted(found: Head) -> Head:
 
 def dropped(tombstone: Head) -> Head:
     """Return a tombstone that does not hide the origin's object (spec: Forget of Lookup.tla)."""
-    return replace(tombstone, is_imported=True, origin="", lineage=None)
+    return replace(tombstone, is_imported=True, origin="", lineage=None, order=None, kept=())
 
 
 def inline_part(body: bytes) -> PartRef:

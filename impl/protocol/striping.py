@@ -33,9 +33,9 @@ class StripePlan(NamedTuple):
 
 
 def stripes_of(head: Head | None) -> list[PartRef]:
-    """Return the erasure-coded parts of all versions in a head, without duplicates."""
-    versions = head.versions if head is not None else ()
-    return list(dict.fromkeys(ref for version in versions for ref in version.parts if ref.code is not None))
+    """Return the erasure-coded parts of all bodies in a head, without duplicates."""
+    bodies = head.bodies if head is not None else ()
+    return list(dict.fromkeys(ref for body in bodies for ref in body.parts if ref.code is not None))
 
 
 def groups(code: Code) -> list[tuple[int, ...]]:

@@ -94,7 +94,7 @@ def write_of(applied: Applied) -> str:
 
     The checksum distinguishes writes that made the same generation on two paths, or in two clusters of the same name.
     """
-    return applied.staged or f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
+    return applied.staged or f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='surrogatepass')):08x}"
 
 
 def names_write(write: str, applied: Applied) -> bool:

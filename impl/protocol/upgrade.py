@@ -29,7 +29,7 @@ class Formats(NamedTuple):
 
 
 VERSIONS: Final[Mapping[int, Formats]] = {
-    4: Formats("1.2.0", "amberio-rpc/11", 18, 6),
+    7: Formats("1.6.0", "amberio-rpc/14", 21, 9),
 }
 """The formats of each cluster version that this release supports.
 

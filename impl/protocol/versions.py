@@ -201,7 +201,13 @@ def due(head: Head, versions_max: int) -> list[Pending]:
     """
     waiting = head.versions[-1:] if is_too_large(head, versions_max) else head.versions
     new = {version.id for version in waiting if not version.is_indexed}
-    return [each for each in head.index.pending if each.id not in new] if head.index else []
+    return [each for each in flushable(head) if each.id not in new]
+
+
+def flushable(head: Head) -> list[Pending]:
+    """Return a head's pending changes, except those of a register that has the body of a kept head (order.py)."""
+    needed = {each.version for each in head.kept if each.is_indexed}
+    return [each for each in head.index.pending if each.id not in needed] if head.index else []
 
 
 def has_only_grown(head: Head, since_generation: int) -> bool:

@@ -68,7 +68,7 @@ def check_attempt(attempt: Attempt | None, found: Head | None, now_ms: int, tomb
     """Check that a write can be applied to the head `found`, or replayed from it, without taking effect twice.
 
     Args:
-        attempt: The delivery to check, or None for a write that no client can repeat.
+        attempt: The delivery to check, or None for a write that no client can repeat, or whose repetition is harmless.
         tombstone_lifetime_s: The time after which a deleted path may be forgotten, together with its write ids.
 
     Raises:

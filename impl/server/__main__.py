@@ -1,6 +1,8 @@
 """The entry point of `python -m impl.server` and of the `amberio` command. The commands are in command_line.py."""
 
 import gc
+import sys
+import traceback
 from typing import NoReturn
 
 
@@ -8,9 +10,12 @@ def run() -> NoReturn:
     """Execute the command line of this process, and exit with the command's exit code."""
     # Imports leave next to no garbage, but looking for it would take a tenth of their time.
     gc.disable()
-    from impl.server.command_line import main
-    from impl.server.main import leave
-
+    try:
+        from impl.server.command_line import main
+        from impl.server.main import leave
+    except Exception:  # Python's own exit code, 1, would be a negative result
+        traceback.print_exc()
+        sys.exit(2)
     gc.freeze()
     gc.enable()
     leave(main())

@@ -25,8 +25,7 @@ from impl.base.errors import AmberioError, ConfigError
 from impl.base.units import size
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
-from impl.cli.help import PlainCommand
-from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, warn
+from impl.cli.program import NODE_EXIT_CODES, Command, Host, HttpWorkers, NodeCount, Port, epilog, warn
 from impl.cli.session import Session
 from impl.config.storage import DEFAULT_KEY
 from impl.host.progress import progress
@@ -128,7 +127,7 @@ def cache(
 
 
 app = group()
-app.command(cls=PlainCommand, epilog=epilog(EXAMPLES, NODE_EXIT_CODES))(cache)
+app.command(cls=Command, epilog=epilog(EXAMPLES, NODE_EXIT_CODES))(cache)
 
 
 def select_profile(profile: str | None) -> tuple[str | None, str | None]:

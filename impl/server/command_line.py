@@ -7,6 +7,7 @@ import os
 import pkgutil
 import platform
 import sys
+import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Annotated, Final, Literal
@@ -15,13 +16,14 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from impl.base.errors import AmberioError
-from impl.cli.help import PlainCommand, PlainGroup
+from impl.cli.help import PlainGroup
 from impl.cli.program import (
     COMMANDS,
     DATA,
     NODE_EXIT_CODES,
     PROGRAM,
     RUN,
+    Command,
     Config,
     Host,
     HttpWorkers,
@@ -87,6 +89,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 2
     except SystemExit as ended:
         return int(ended.code or 0)
+    except Exception:
+        if given and given[0] in LINUX_ONLY:
+            raise  # exit code 1: the node has failed, and its supervisor should restart it
+        traceback.print_exc()
+        return 2  # 1 would be a negative result
     return 0
 
 
@@ -126,7 +133,7 @@ def with_command(arguments: Sequence[str]) -> list[str]:
 
 def _command(*examples: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     ending = epilog(examples, NODE_EXIT_CODES)
-    return lambda function: app.command(cls=PlainCommand, epilog=ending, rich_help_panel=RUN)(function)
+    return lambda function: app.command(cls=Command, epilog=ending, rich_help_panel=RUN)(function)
 
 
 def _show_version(is_wanted: bool) -> None:
@@ -193,8 +200,8 @@ def start(
 
     A node with an empty disk asks the others whether it is new or has lost its disk. So a new cluster serves once all
     nodes that share slots have started; until then, /_/api/v1/healthz names the missing ones. If they cannot start
-    together, run --init once for each. Never use --init for a replacement disk: the node would vote without the
-    promises that it has made.
+    together, run --init once for each. A majority then suffices, if it includes the node whose name sorts first. Never
+    use --init for a replacement disk: the node would vote without the promises that it has made.
 
     If the others wrongly consider a node's disk lost (healthz: "is an earlier disk of"), restart the node. It then
     recovers from the others, as after a lost disk.

@@ -11,6 +11,7 @@ from typing import Final, cast
 
 import msgspec
 
+from impl.access.principal import LookUpLoan
 from impl.api.admin.api import SECTIONS
 from impl.api.admin.endpoints import endpoints_of
 from impl.api.s3.call import Handle
@@ -90,6 +91,13 @@ async def open_log(components: Sequence[Component], origins: OriginAccess) -> Ex
 def s3_operations(components: Sequence[Component], workers: Workers) -> dict[str, Handle]:
     """Return the handlers that components supply to the S3 API, by the name of their operation."""
     return {name: handle for each in components for name, handle in each.s3_operations(workers).items()}
+
+
+def lender(
+    components: Sequence[Component], settings: Settings, workers: Workers, buckets: Buckets
+) -> LookUpLoan | None:
+    """Return the function that checks each use of a lent session, or None if no installed component lends any."""
+    return next(filter(None, (each.lender(settings, workers, buckets) for each in components)), None)
 
 
 def tables(components: Sequence[Component], buckets: Buckets) -> TablesIn:

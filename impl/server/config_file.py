@@ -1,14 +1,16 @@
 """Loads the configuration file, and validates it as a whole before anything starts.
 
-`load` reports all errors at once, each with its key, the value and a remedy. `${NAME}` in a text is taken from the
-environment.
+`load` reports all errors at once, each with its key, what is wrong and a remedy. `${NAME}` in a text is taken from the
+environment, and no error shows its value.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 from impl.base.errors import ConfigError
+from impl.base.text import read_text
 from impl.config.schema import read
 from impl.config.secret_values import VARIABLE, written_secrets
 from impl.config.settings import Settings
@@ -34,10 +36,10 @@ def read_tree(file: Path) -> Tree:
         ConfigError: The file cannot be read, or is not a YAML mapping.
     """
     try:
-        tree = read_yaml(file.read_text(encoding="utf-8"))
+        tree = read_yaml(read_text(file))
     except FileNotFoundError:
         raise ConfigError(f"{file}: no such file; give the path of a configuration with --config") from None
-    except (OSError, UnicodeDecodeError) as error:
+    except OSError as error:
         raise ConfigError(f"{file}: cannot be read: {error}") from None
     except BadYaml as error:
         raise ConfigError(f"{file}: {error}") from None
@@ -70,41 +72,34 @@ def examine(tree: Tree, environment: Mapping[str, str], name: str, file: Path | 
     by a default or a placeholder.
     """
     errors = Errors(name)
-    if file is not None:
-        _refuse_open_secrets(file, tree, errors)
-        tree = with_secret(tree, file)
+    unset: list[tuple[str, str]] = []
+    whole = tree if file is None else with_secret(tree, file)
     directory = Path() if file is None else file.absolute().parent
-    source = Source(_with_environment(tree, environment, "", errors), errors, directory)
-    refuse_missing_components(source)
-    return read(ServerSettings, source), errors
 
-
-def _with_environment(value: object, environment: Mapping[str, str], key: str, errors: Errors) -> object:
-    """Return a configuration value with every `${NAME}` in it substituted. Unset variables are added to `errors`."""
-    if isinstance(value, dict):
-        return {
-            name: _with_environment(part, environment, f"{key}.{name}".lstrip("."), errors)
-            for name, part in value.items()
-        }
-    if isinstance(value, list):
-        return [_with_environment(part, environment, f"{key}[{at}]", errors) for at, part in enumerate(value)]
-    if not isinstance(value, str):
+    def value_of(key: str, reference: re.Match[str]) -> str:
+        if (value := environment.get(reference[1])) is None:
+            unset.append((key, reference[0]))
+            return reference[0]
+        errors.conceal(value, reference[1])
         return value
 
-    def replacement(match: re.Match[str]) -> str:
-        name = match.group(1)
-        if name not in environment:
-            errors.add(key, f"${{{name}}}", "this environment variable is not set; export it, or write the value")
-        return environment.get(name, match[0])
+    source = Source(_substituted(whole, value_of), errors, directory)
+    refuse_missing_components(source)
+    settings = read(ServerSettings, source)
+    for key, reference in unset:
+        remedy = "this environment variable is not set; export it, or write the value"
+        errors.add(source.declared_part(key), reference, remedy)
+    if file is not None and (mode := exposed_mode(file)):
+        for key, _ in written_secrets(tree):
+            remedy = f"others can read this file (mode {mode}); chmod 600 it, or take the secret from ${{NAME}}"
+            errors.add(source.declared_part(key), HIDDEN, remedy)
+    return settings, errors
 
-    return VARIABLE.sub(replacement, value)
 
-
-def _refuse_open_secrets(file: Path, tree: Tree, errors: Errors) -> None:
-    """Record an error for each secret in a configuration file, unless only the file's owner can read it."""
-    mode = exposed_mode(file)
-    if mode is None:
-        return
-    for key, _ in written_secrets(tree):
-        remedy = f"others can read this file (mode {mode}); chmod 600 it, or take the secret from ${{NAME}}"
-        errors.add(key, HIDDEN, remedy)
+def _substituted(value: object, value_of: Callable[[str, re.Match[str]], str], key: str = "") -> object:
+    """Return a configuration value in which each `${NAME}` is replaced by `value_of` its dotted key and its match."""
+    if isinstance(value, dict):
+        return {name: _substituted(part, value_of, f"{key}.{name}".lstrip(".")) for name, part in value.items()}
+    if isinstance(value, list):
+        return [_substituted(part, value_of, f"{key}[{at}]") for at, part in enumerate(value)]
+    return VARIABLE.sub(partial(value_of, key), value) if isinstance(value, str) else value

@@ -111,12 +111,13 @@ def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, Nod
 
 
 def check_files(settings: Settings, errors: Errors) -> None:
-    """Check the access keys, certificates and erasure-coding libraries that the settings require.
+    """Check the access keys, certificates and erasure-coding libraries that the settings require, and who gets in.
 
     Raises:
         ConfigError: A check failed, or `errors` was not empty. The message lists all errors.
     """
     errors.gather(lambda: read_keys(settings.s3.credentials_file))
+    errors.gather(settings.refuse_open_listeners)
     errors.gather(lambda: check_codes(settings.bodies))
     if settings.tls is not None and settings.tls.certificate_file.name and settings.tls.key_file.name:
         errors.gather(lambda: tls_context(settings))

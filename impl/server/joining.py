@@ -175,6 +175,8 @@ def secret_of(environment: Mapping[str, str], file: Path | None) -> str:
         ConfigError: The secret is missing or empty, or the file is unreadable or is readable by other users.
     """
     if file is not None:
+        if not os.access(file, os.F_OK):  # not quoted, as it may be the secret itself
+            raise ConfigError("--secret-file names no file; give the path of a file that contains the secret")
         return local_secret.read_secret(file, f"--secret-file {file}")
     if secret := environment.get(SECRET_VARIABLE):
         return secret

@@ -33,6 +33,7 @@ from impl.base.environment import Clock, Random
 from impl.base.errors import NotReady
 from impl.base.metrics import CERTIFICATE_EXPIRY
 from impl.base.request_scope import DocumentBudget
+from impl.base.text import read_text
 from impl.cluster.handshake import TARGET, LinkRefused, refusal
 from impl.cluster.secret import Secret
 from impl.components.interface import Listening, Ports
@@ -145,7 +146,7 @@ class SocketListeners(Job):
             is_waiting = False
 
     async def open(self, server: Server) -> None:
-        me, runtime, routes = self._config.me, server.runtime, self._with_spans(server.routes)
+        me, runtime, routes = self._config.me, server.runtime, self._with_spans(server)
         listeners = []
         if self._worker_count > 1:
             routes = tuple(route.wrapped(self._after_reports) for route in routes)
@@ -227,6 +228,7 @@ class SocketListeners(Job):
                 access_keys=ring.keys if ring.is_set else None,
                 master_keys=server.services.keys.keys,
                 limited=frozenset(server.rate_limits.limiter.limits),
+                is_replaced=server.origins.resolver.site.is_replaced,
             )
 
         self._workers = workers = HttpWorkers(
@@ -308,15 +310,15 @@ class SocketListeners(Job):
         self._closing.push_async_callback(listener.drain, 0)
         return listener
 
-    def _with_spans(self, routes: tuple[Route, ...]) -> tuple[Route, ...]:
-        """Return the routes, wrapped to record a span for each request if OpenTelemetry is configured."""
+    def _with_spans(self, server: Server) -> tuple[Route, ...]:
+        """Return the server's routes, wrapped to record a span for each request if OpenTelemetry is configured."""
         if not self._settings.opentelemetry.endpoint:
-            return routes
+            return server.routes
         with importing("opentelemetry"):
             from impl.api.monitoring.spans import Spans
-        spans = Spans(self._settings.opentelemetry, self._config.me.node_id, self._config.agreed.cluster.cluster_id)
+        spans = Spans(self._settings.opentelemetry, self._config.me.node_id, server.runtime.node.cluster_id)
         self._closing.push_async_callback(asyncio.to_thread, spans.close)
-        return spans.around(routes)
+        return spans.around(server.routes)
 
 
 def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]]:
@@ -338,4 +340,4 @@ def _load_certificate(settings: Settings) -> tuple[TlsContext, bytes]:
     """
     context, files = tls_context(settings), settings.tls
     assert files is not None, "there is a context"
-    return context, files.certificate_file.read_bytes() + b"\n" + files.key_file.read_bytes()
+    return context, f"{read_text(files.certificate_file)}\n{read_text(files.key_file)}".encode()

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from impl.base.errors import ConfigError
+from impl.base.text import read_text
 from impl.cluster.registry.file import DirectoryFile, create_once
 from impl.config.apis import is_loopback
 from impl.config.settings import Settings
@@ -26,8 +27,8 @@ def read_secret(file: Path, name: str) -> str:
     """
     try:
         mode = exposed_mode(file)
-        text = file.read_text(encoding="utf-8").strip()
-    except (OSError, UnicodeDecodeError) as error:
+        text = read_text(file, name).strip()
+    except OSError as error:
         raise ConfigError(f"{name}: cannot be read: {error}") from None
     if mode:
         raise ConfigError(f"{name}: others can read it (mode {mode}); chmod 600 it")

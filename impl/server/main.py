@@ -17,6 +17,7 @@ from typing import Any, NoReturn, TypeVar
 
 import structlog
 
+from impl.access.credentials import Credentials
 from impl.access.keys_file import POLL_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.api.admin.examination import Finding
@@ -33,6 +34,7 @@ from impl.config.cluster import NodeSettings
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tls import PeerTls, tested_peer_contexts
+from impl.host.birth_stamp import is_copy, stamp_birth
 from impl.host.event_loop import tune_interpreter
 from impl.host.freed_memory import FreedMemory
 from impl.host.progress import TICK_S, progress
@@ -43,13 +45,15 @@ from impl.node.runtime import NodeRuntime
 from impl.origin.connections import Origins
 from impl.origin.environment import origin_environment
 from impl.server import logging as logs
+from impl.server.account_names import AccountNames
 from impl.server.components import COMPONENTS, MISSING
 from impl.server.configuration import NodeConfig
 from impl.server.key_record import KeyRecord
 from impl.server.listeners import SocketListeners
 from impl.server.origin_marker import OriginMarker
-from impl.server.process import RESTART, Reloads, StopSignals, first_of
+from impl.server.process import CLOSING_S, RESTART, Reloads, StopSignals, finishes, first_of
 from impl.server.server import Environment, Server, start_server
+from impl.services.external_log import StartCheck
 from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.recovery.takeover import Takeover
 from impl.storage.layout import AUDIT, DirectoryLock, replacement
@@ -79,7 +83,7 @@ async def serve(
         http_workers: The number of processes that serve S3 clients, or None for `limits.http_workers`.
 
     Returns:
-        The exit code: 0 after a requested stop, 1 if a disk failed, or RESTART if a restart was requested.
+        The exit code: 0 after a requested stop, 1 if a disk failed or the stop hung, or RESTART if that was requested.
 
     Raises:
         AmberioError: The server cannot start.
@@ -94,14 +98,21 @@ async def serve(
     stop.listen(reloads.request)
     reloads.register("log level", lambda new: new.logging.level, logs.set_level, covers=("logging.level",))
     _log_anonymous_access(settings, me, log)
-    environment = _environment(config, reloads, stop, http_server, http_workers or settings.limits.http_workers)
+    names = AccountNames(settings, [disk.path for disk in me.disks])
+    environment = _environment(config, reloads, names, stop, http_server, http_workers or settings.limits.http_workers)
     starting = start_server(config, environment, may_migrate=may_migrate)
     server = await _unless(stop.leave, _with_remedy(starting, me, log))
     if server is None:
         return 0
+    names.attach(server, partial(reloads.reload, "keys"))
     node, failed = server.runtime.node, server.runtime.failed
+    check = server.log_tier.start_check if server.log_tier else StartCheck()
     try:
         await _until_recovered(server.takeover, stop.leave, failed)
+        if server.log_tier:
+            await first_of(check.attempted, stop.leave, failed)
+        if check.failure is not None:
+            raise check.failure
         tune_interpreter()
         report_started("serving")
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
@@ -109,11 +120,14 @@ async def serve(
         )
         if greeting and not server.takeover.step:
             await greet(greeting, stop)
-        await first_of(stop.leave, failed)
+        await first_of(stop.leave, failed, check.failed)
+        if check.failure is not None:
+            raise check.failure
     finally:
-        await server.shut_down()
+        limits = reloads.settings.limits
+        is_closed = await finishes(server.shut_down(), limits.lame_duck_s + limits.drain_s + CLOSING_S)
     log.info("stopped")
-    return 1 if failed.is_set() else RESTART if stop.restarts else 0
+    return 1 if failed.is_set() else RESTART if stop.restarts else 0 if is_closed else 1
 
 
 async def _until_recovered(takeover: Takeover, *stops: asyncio.Event) -> None:
@@ -149,11 +163,18 @@ def node_environment(peer_tls: PeerTls | None = None) -> NodeEnvironment:
         disk_at=lambda directory: disk,
         space_at=RealSpace,
         lock=DirectoryLock,
+        is_copy=is_copy,
+        stamp_birth=stamp_birth,
     )
 
 
 def _environment(
-    config: NodeConfig, reloads: Reloads, stop: StopSignals, http_server: ServerName, http_workers: int
+    config: NodeConfig,
+    reloads: Reloads,
+    names: AccountNames,
+    stop: StopSignals,
+    http_server: ServerName,
+    http_workers: int,
 ) -> Environment:
     settings, limits, directory = config.settings, config.settings.limits, config.me.disks[0].path
     peer_tls = None if settings.peer_tls is None else PeerTls(settings.peer_tls)
@@ -161,10 +182,22 @@ def _environment(
         reloads.register("peer TLS", lambda new: tested_peer_contexts(new.peer_tls), peer_tls.replace, ("peer_tls",))
     node = node_environment(peer_tls)
     keys = KeysFile(settings.s3.credentials_file)
-    reloads.register("keys", lambda new: read_keys(new.s3.credentials_file), keys.take_over, ("s3.credentials_file",))
+
+    def take_over(listed: Credentials | None) -> None:
+        keys.take_over(names.admit(listed, node.clock.now_ms()))
+
+    take_over(read_keys(settings.s3.credentials_file))
+    reloads.register("keys", lambda new: read_keys(new.s3.credentials_file), take_over, ("s3.credentials_file",))
+
+    async def reload_keys() -> None:
+        if await reloads.reload("keys"):
+            return
+        if revoked := await keys.revoke_unlisted(reloads.settings.s3.credentials_file):
+            reloads.log.warning("keys revoked", access_key_ids=revoked, reason="the refused file lacks or changes them")
+            reloads.applied.emit()
 
     async def watch_keys() -> None:
-        await keys.run_pass(reloads.settings.s3.credentials_file, lambda: reloads.reload("keys"))
+        await keys.run_pass(reloads.settings.s3.credentials_file, reload_keys)
 
     watching_keys = BackgroundTask("keys", watch_keys, every(node.clock, POLL_EVERY_S), waits_first=True)
     listeners = SocketListeners(config, reloads, node.clock, node.random, http_server, http_workers, peer_tls)
@@ -199,6 +232,7 @@ def _environment(
             workers,
             reloads,
             watching_keys,
+            names,
             FreedMemory(node.clock),
             ProcessMetrics(node.clock),
         ),

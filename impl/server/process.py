@@ -16,8 +16,9 @@ import os
 import platform
 import signal
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from types import CoroutineType
 from typing import Any, Final, Generic, TypeVar
 
 import apsw
@@ -43,6 +44,8 @@ from impl.server.logging import recent_lines
 STANDARD_INPUT: Final = 0
 RESTART: Final = -1
 """A special exit code that makes the process execute its program again instead of exiting."""
+CLOSING_S: Final = 60.0
+"""The time that a stopping server gets, beyond its lame-duck phase and its drain, to close its jobs and disks."""
 CONFIGURATION: Final = "configuration"
 Loaded = TypeVar("Loaded")
 
@@ -106,6 +109,29 @@ async def first_of(*events: asyncio.Event, timeout_s: float | None = None) -> No
         waiter.cancel()
 
 
+async def finishes(shutdown: Coroutine[Any, Any, None], timeout_s: float) -> bool:
+    """Run a server's shutdown, and return whether it has finished within `timeout_s`. Its errors propagate.
+
+    If it has not, the place at which each task waits is logged. The process can then exit as if it had been killed,
+    which loses no acknowledged write.
+    """
+    task = asyncio.create_task(shutdown)
+    await asyncio.wait([task], timeout=timeout_s)
+    if task.done():
+        task.result()
+    else:
+        tasks = sorted({" > ".join(_awaited_by(each.get_coro())) for each in asyncio.all_tasks()})
+        structlog.get_logger("amberio").error("the shutdown hangs, and is abandoned", waited_s=timeout_s, tasks=tasks)
+    return task.done()
+
+
+def _awaited_by(coroutine: object) -> Iterator[str]:
+    """Yield the function and line of a coroutine, and of each coroutine in which it waits."""
+    while isinstance(coroutine, CoroutineType) and coroutine.cr_frame is not None:
+        yield f"{coroutine.__qualname__}:{coroutine.cr_frame.f_lineno}"
+        coroutine = coroutine.cr_await
+
+
 @dataclass(frozen=True, slots=True)
 class _Part(Generic[Loaded]):
     name: str
@@ -128,7 +154,7 @@ class Reloads(Job):
         self.refusals: dict[str, str] = {}
         """The error message of each part whose most recent reload was refused, by the part's name."""
         self.applied: Signal[[]] = Signal()
-        """The signal that is emitted after each part has been reloaded successfully."""
+        """The signal that is emitted after the state of a part has been replaced."""
         self.reread: Signal[[]] = Signal()
         """The signal that is emitted after the configuration file has been read again and accepted."""
         self._started_with = settings
@@ -179,6 +205,11 @@ class Reloads(Job):
                 if only is None or part.name == only:
                     is_accepted &= await self._load(part)
             return is_accepted
+
+    def trouble(self) -> str | None:
+        """Return a message that names the parts whose last reload was refused, or None. The message may be public."""
+        parts = ", ".join(self.refusals)
+        return f"a reload was refused ({parts}), so earlier settings are in force; see the log" if parts else None
 
     def restart_needed(self, *, has_new_disk: bool) -> list[str]:
         """Return the keys of the settings that have changed since the start and take effect only after a restart.

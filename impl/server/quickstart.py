@@ -28,6 +28,7 @@ from impl.access.credentials import Credential
 from impl.access.credentials import load as load_keys
 from impl.base.environment import RealClock
 from impl.base.errors import ConfigError
+from impl.base.text import read_text
 from impl.cli.http import HttpClient, Unavailable
 from impl.cli.program import warn
 from impl.config.cluster import WILDCARDS, Replication
@@ -240,7 +241,7 @@ def _resize_cache(file: Path, settings: Settings, total_bytes: int) -> Settings:
         raise ConfigError(f"--size is {total_bytes} bytes; use 1M to 1024P for each node, with a unit as in 100G")
     if size_bytes == settings.cache.size_bytes:
         return settings
-    text, found = _CACHE_SIZE.subn(rf"\g<1>{size_bytes}", file.read_text(encoding="utf-8"))
+    text, found = _CACHE_SIZE.subn(rf"\g<1>{size_bytes}", read_text(file))
     if found != 1:
         raise ConfigError(f"--size cannot be applied to {file}; omit the option, and set cache.size_bytes there")
     try:
@@ -425,7 +426,8 @@ async def _report_end(
     if serving.done():
         responses = await asyncio.gather(*(asyncio.to_thread(_status, each.address) for each in children))
         running = sum(status is not None for status in responses)
-        warn(f"{outlook(running, len(children), replication)}; to start it again: {shlex.join(child.command)}")
+        again = f"to start it again, with this command's environment: {shlex.join(child.command)}"
+        warn(f"{outlook(running, len(children), replication)}; {again}")
 
 
 def outlook(running: int, nodes: int, replication: Replication) -> str:
@@ -450,7 +452,7 @@ def _last_lines(log: Path, after_bytes: int, count: int = 5) -> list[str]:
     """Return the last `count` lines of a log file, ignoring everything before the offset `after_bytes`."""
     with log.open("rb") as opened:
         opened.seek(max(after_bytes, log.stat().st_size - LAST_BYTES))
-        return opened.read().decode(errors="replace").splitlines()[-count:]
+        return opened.read().decode(errors="backslashreplace").splitlines()[-count:]
 
 
 async def _wait_until_all_serve(children: Sequence[NodeProcess]) -> Mapping[str, int]:

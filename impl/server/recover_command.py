@@ -20,17 +20,19 @@ import typer
 from msgspec.structs import asdict, replace
 
 from impl.api.admin.origins import Attachment
+from impl.base.environment import RealDisk
 from impl.base.errors import AmberioError, CheckpointDamaged, ConfigError, OriginError, Unrecoverable
+from impl.base.text import read_text
 from impl.cli import origin_options as options
 from impl.cli.declarations import AsJson, group
-from impl.cli.help import PlainCommand
-from impl.cli.program import Host, LocalNode, NodeCount, Port, epilog, warn
+from impl.cli.program import Command, Host, LocalNode, NodeCount, Port, epilog, warn
 from impl.config.settings import Settings
 from impl.config.storage import DEFAULT_KEY
 from impl.config.yaml_reader import read_yaml
 from impl.host.event_loop import run
 from impl.host.printable import printable
 from impl.host.progress import progress
+from impl.node.startup.settings_record import has_confirmed_settings
 from impl.origin.bucket.fence import read_fence
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.client.probe import region_of
@@ -49,10 +51,14 @@ from impl.server.quickstart import QuickstartOptions, TrialDirectory
 from impl.server.recover_config import Sections
 from impl.server.services import master_keys
 from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
+from impl.services.recovery.cutoffs import require_exact_cutoffs
 from impl.services.recovery.store import SiteStore
-from impl.services.recovery.verification import RecoveryCheck, require_no_copy, verify
-from impl.storage.layout import AGREED_SETTINGS
+from impl.services.recovery.verification import RecoveryCheck, require_latest, require_no_copy, verify
 
+WRITE_BACK: Final = """\
+With write-back, no delete, overwrite or commit has overtaken an earlier new key, unless an operator dropped that key.
+So Delta Lake and SlateDB open in a state that they once had, and restic restores each flushed snapshot that it kept.
+New keys arrive in any order, so first run restic's `unlock`, `repair index` and `repair snapshots --forget`."""
 KEY_VARIABLE: Final = "AMBERIO_MASTER_KEY"
 EXAMPLES: Final = (
     "recover s3://acme-photos/site-7 --key master.key",
@@ -96,7 +102,11 @@ def recover(
     region: Annotated[str | None, typer.Option(metavar="NAME", help=OPTIONS["region"].help)] = None,
     requester_pays: Annotated[bool, typer.Option("--requester-pays", help=OPTIONS["requester_pays"].help)] = False,
     accept_problems: Annotated[
-        bool, typer.Option("--accept-problems", help="Go on although some origins, tables or volumes are unreadable.")
+        bool,
+        typer.Option(
+            "--accept-problems",
+            help="Go on although the checkpoint or objects may be outdated, or some data is unreadable.",
+        ),
     ] = False,
     trust_unsigned: Annotated[
         bool,
@@ -134,7 +144,7 @@ def recover(
     if not config:
         quickstart.refuse_if_moved(file, draft.settings)
     local = [draft.settings.node(node)] if config else draft.settings.nodes
-    used = [disk.path for each in local for disk in each.disks if (disk.path / AGREED_SETTINGS).exists()]
+    used = [disk.path for each in local for disk in each.disks if has_confirmed_settings(disk.path, RealDisk())]
     found = _resume(place, draft, used[0]) if used else _begin(place, draft, accept_problems, trust_unsigned)
     epoch = found.epoch if found and not used else draft.settings.site.epoch
     summary = json.dumps({"epoch": epoch}) if as_json else f"This site is already recovered, with the epoch {epoch}"
@@ -147,7 +157,7 @@ def recover(
 
 
 app = group()
-app.command(cls=PlainCommand, epilog=epilog(EXAMPLES, EXIT_CODES))(recover)
+app.command(cls=Command, epilog=epilog(EXAMPLES, EXIT_CODES))(recover)
 
 
 @dataclass(frozen=True)
@@ -199,7 +209,7 @@ def _place(url: str, endpoint_url: str | None, region: str | None) -> Location:
 def _draft(file: Path, wanted: QuickstartOptions | None, key_files: Sequence[str]) -> _Draft:
     if wanted is None:
         settings = load(file, os.environ)
-        return _Draft(file.absolute(), file.read_text(encoding="utf-8"), settings, is_new=False)
+        return _Draft(file.absolute(), read_text(file), settings, is_new=False)
     text = quickstart.configuration_text(file.parent, file, wanted)
     text = recover_config.with_sections(text, {"encryption": {"keys": _given_keys(key_files)}})
     return _Draft(file, text, settings_of(_tree(text), os.environ, "--key"), is_new=True)
@@ -209,8 +219,8 @@ def _given_keys(key_files: Sequence[str]) -> list[dict[str, str]]:
     keys = [{"name": DEFAULT_KEY, "secret": secret}] if (secret := os.environ.get(KEY_VARIABLE)) else []
     for name, _, file in (each.rpartition("=") for each in key_files):
         try:
-            keys.append({"name": name or DEFAULT_KEY, "secret": Path(file).read_text(encoding="utf-8").strip("\r\n")})
-        except (OSError, UnicodeError):  # the value is not shown, as it may be the secret itself
+            keys.append({"name": name or DEFAULT_KEY, "secret": read_text(Path(file), "a file of --key").strip("\n")})
+        except OSError:  # the value is not shown, as it may be the secret itself
             raise ConfigError("a file of --key cannot be read; name a text file with the secret") from None
     if not keys:
         raise ConfigError(f"the site's master key is missing; give --key FILE, or set {KEY_VARIABLE}")
@@ -265,7 +275,8 @@ def _summary(title: str, check: RecoveryCheck, as_json: bool, **more: object) ->
     through = (
         [] if check.problems else ["with write-through, no write is lost, unless the site has moved to another origin"]
     )
-    return "\n- ".join(map(printable, (f"{title}:", *check.problems, *through, *check.lines())))
+    summary = "\n- ".join(map(printable, (f"{title}:", *check.problems, *through, *check.lines())))
+    return summary if check.problems else f"{summary}\n{WRITE_BACK}"
 
 
 def _examine(place: Location, settings: Settings, *, reads_all: bool, trusts_unsigned: bool) -> _Found:
@@ -286,6 +297,12 @@ def _examine(place: Location, settings: Settings, *, reads_all: bool, trusts_uns
             sampler = None if reads_all else environment.random
             # one damaged version must not keep the whole site from coming back
             check = await verify(origin_bucket, prefix, keys, connector.open, sampler, with_versions=reads_all)
+            with check.checking():
+                await require_latest(checkpoint, SiteStore(origin_bucket, prefix))
+            with check.checking():
+                await require_exact_cutoffs(
+                    checkpoint, SiteStore(origin_bucket, prefix), is_directory=bool(where.directory)
+                )
             if not trusts_unsigned:
                 with check.checking():
                     await require_no_copy(checkpoint, SiteStore(origin_bucket, prefix))

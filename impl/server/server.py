@@ -43,10 +43,13 @@ from impl.api.admin.origin_events import webhook_route
 from impl.api.admin.origins import OriginsAdmin
 from impl.api.admin.recovery import RecoveryAdmin
 from impl.api.admin.relay import Relay
+from impl.api.admin.replaced_site import ReplacedSiteGate
+from impl.api.admin.saved_settings import SavedSettingsGate
 from impl.api.admin.shipping_index import ShippingIndex
 from impl.api.admin.traces import TracesAdmin
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
+from impl.api.iam.api import late_refusal
 from impl.api.iam.issuer_client import IssuerClient
 from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.membership import MembershipApi
@@ -54,9 +57,9 @@ from impl.api.internal.replica import InternalApi
 from impl.api.monitoring.health import Checks, HealthApi, checks_of
 from impl.api.monitoring.metrics import metrics_route
 from impl.api.s3.remote import S3Remote
-from impl.base import metrics
+from impl.base import metrics, struct_types
 from impl.base.background import Job, JobGroup, task_metrics
-from impl.base.errors import NotReady
+from impl.base.errors import AmberioError, NotReady
 from impl.cluster.secret import Secret
 from impl.components.interface import Component, Host, RunningComponent
 from impl.config.schema import Address
@@ -81,7 +84,7 @@ from impl.origin.exclusive.transfer.transferrer import Transferrer
 from impl.origin.pins.service import Pins
 from impl.origin.service import CacheService
 from impl.protocol.operations import Delete, Mark, Write
-from impl.server.components import ADMIN_ENDPOINTS, ADMIN_SECTIONS, open_log, s3_operations, tables
+from impl.server.components import ADMIN_ENDPOINTS, ADMIN_SECTIONS, lender, open_log, s3_operations, tables
 from impl.server.configuration import NodeConfig
 from impl.server.process import Reloads, ServerProcess, StopSignals, first_of
 from impl.server.services import Services, master_keys
@@ -100,9 +103,11 @@ from impl.services.recovery.extents import Extents
 from impl.services.recovery.guards import CheckpointGuards, NoCheckpoint
 from impl.services.recovery.layout import Configuration
 from impl.services.recovery.publisher import Publisher
+from impl.services.recovery.replacement import ReplacementWatch
 from impl.services.recovery.sections import SectionSources
 from impl.services.recovery.service import Checkpoints
 from impl.services.recovery.takeover import Takeover
+from impl.services.recovery.write_through import WriteThrough
 from impl.storage.layout import AUDIT
 
 log = structlog.get_logger("amberio")
@@ -184,6 +189,7 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
         DiskFull: A disk has too little space for the node to start.
     """
     settings, cluster, listeners = config.settings, config.agreed.cluster, environment.listeners
+    struct_types.resolve_all()
     async with AsyncExitStack() as unless_built:
         unless_built.push_async_callback(listeners.close)
         context = await open_node(
@@ -198,6 +204,7 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
         log_tier = await open_log(environment.components, origins)
         unless_built.push_async_callback(JobGroup(origins.cache, log_tier).close)
         server = Server(config, environment, path, keys, origins, log_tier)
+        struct_types.resolve_all()  # Components have imported further modules.
         unless_built.pop_all()
     try:
         await server.runtime.prepare()
@@ -231,6 +238,8 @@ class Server(Collector):
         self.checkpoints = checkpoints = self._build_checkpoints(keys)
         guards: CheckpointGuards = checkpoints if checkpoints.is_enabled else NoCheckpoint()
 
+        self.replacement = ReplacementWatch(origins)
+
         self.tiering = tiering = _build_tiering(origins, guards)
         self.caches = CacheService(context, origins.cache, origins.backlogs, tiering, Pins(origins, tiering))
         self.import_pass = ImportPass(context, origins.resolver, tiering.lookup, requests.coordinator)
@@ -242,12 +251,19 @@ class Server(Collector):
 
         self.services = services = self._build_services(keys, guards)
         transferrer = Transferrer(context, tiering, node, requests.reader, requests.lister, requests.coordinator)
-        self.attachments = Attachments(services.buckets, self.caches, keys, transferrer)
+        self.attachments = Attachments(
+            services.buckets,
+            self.caches,
+            keys,
+            transferrer,
+            checkpoints.publisher.markers.mark,
+            guards.before_attachment,
+        )
         self.transfers = Transfers(
             node, self.attachments, transferrer, clock, settings.limits.request_s, guards.release_origin
         )
         self.dry_runs = DryRuns(origins, checkpoints, keys)
-        self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
+        self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock, node.node_id)
 
         self.runtime = runtime = NodeRuntime(path, node, self._extensions(store))
         self.health = self._build_health()
@@ -341,7 +357,9 @@ class Server(Collector):
             clock=context.clock,
             random=context.random,
             access_keys=environment.access_keys,
+            reload_trouble=environment.reloads.trouble,
             s3_operations=s3_operations(environment.components, environment.workers),
+            lender=partial(lender, environment.components, self._config.settings, environment.workers),
             issuer_client=environment.issuer_client,
             spool_directory=environment.spool_directory,
         )
@@ -361,7 +379,8 @@ class Server(Collector):
     def _build_health(self) -> HealthApi:
         log_checks: Checks = {"log": (self.log_tier.trouble, "degraded")} if self.log_tier else {}
         recovery: Checks = {"recovery": (self._why_closed, "unhealthy")} if self._config.settings.site.epoch else {}
-        return HealthApi({**checks_of(self.node), **log_checks, **recovery}, self.runtime.context.clock)
+        reload: Checks = {"reload": (self._environment.reloads.trouble, "degraded")}
+        return HealthApi({**checks_of(self.node), **reload, **log_checks, **recovery}, self.runtime.context.clock)
 
     def _build_components(self) -> list[RunningComponent]:
         environment, services = self._environment, self.services
@@ -378,6 +397,8 @@ class Server(Collector):
             workers=environment.workers,
             relay=self._relay,
             extents=self.checkpoints.extents,
+            write_through=WriteThrough(self.checkpoints, self.origins, self.node),
+            replacement=self.replacement,
             log=self.log_tier,
             tables_in=tables(environment.components, services.buckets),
         )
@@ -388,7 +409,7 @@ class Server(Collector):
         settings, environment, services, runtime = self._config.settings, self._environment, self.services, self.runtime
         upload_metrics = UploadMetrics(self.node, runtime.replica, services.s3.upload_meter, runtime.context.clock)
         return (
-            JobGroup(self.checkpoints, self.dry_runs, is_enabled=settings.is_recoverable),
+            JobGroup(self.checkpoints, self.dry_runs, self.replacement, is_enabled=settings.is_recoverable),
             self.transfers,
             self.caches.pins,
             self.caches.sampler,
@@ -416,12 +437,13 @@ class Server(Collector):
         settings, environment, services = self._config.settings, self._environment, self.services
         clock, random = environment.node.clock, environment.node.random
         runtime, node, relay = self.runtime, self.node, self._relay
-        durability = DurabilityAdmin(node, runtime.moves, self.log_tier, services.keys, services.encryption)
+        referrers = {kind: listing for each in self.components for kind, listing in each.referrers.items()}
+        durability = DurabilityAdmin(node, runtime.moves, self.log_tier, services.keys, services.encryption, referrers)
         traces = TracesAdmin(settings.trace, runtime.context.tracer, node, relay, environment.node.disk, clock)
 
         def problems() -> Sequence[str]:
             found = (*services.rotation.problems(), *durability.problems(), *self.transfers.problems())
-            found += (*self.checkpoints.problems(), *self.import_pass.problems())
+            found += (*self.checkpoints.problems(), *self.import_pass.problems(), environment.reloads.trouble() or "")
             found += (*self.tiering.resolver.endangered(), *traces.problems(), *runtime.disk_operations.problems())
             return [*filter(None, (self.audit_log.trouble, *found, *self.tiering.resolver.fenced()))]
 
@@ -444,7 +466,7 @@ class Server(Collector):
             IdentityAdmin(node.node_id, settings.s3.region, clock),
             ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress, runtime.upgrades),
             DisksAdmin(runtime.disk_operations, lambda: environment.reloads.settings.node(node.node_id)),
-            MembershipAdmin(node.node_id, runtime.moves),
+            MembershipAdmin(node.node_id, runtime.moves, lambda: environment.reloads.settings),
             nodes,
             ExaminationAdmin(partial(environment.examine, runtime, self.origins.cache.origins)),
             self.rate_limits,
@@ -472,7 +494,7 @@ class Server(Collector):
         config, settings, runtime, node = self._config, self._config.settings, self.runtime, self.node
         clock, random = self._environment.node.clock, self._environment.node.random
         for_clients = (
-            metrics_route((self,)),
+            of_metrics := metrics_route((self,)),
             *admin_routes(admin, self._relay),
             *self.health.routes(),
             *ShippingIndex(node, self.tiering).routes(),
@@ -492,10 +514,21 @@ class Server(Collector):
         of_components = [route for component in self.components for route in component.routes]
         webhook = webhook_route(self.services.buckets, self.origins.cache)
         routes = self.services.routes(for_clients, (*of_components, *for_nodes, webhook))
+        always = {route.pattern for route in (*self.health.routes(), *for_nodes)}
+        if settings.is_recoverable:
+            site, keys = self.origins.resolver.site, self._environment.access_keys
+            gate = ReplacedSiteGate(site, self.replacement, keys, self._render_error)
+            saved, exempt = SavedSettingsGate(self.checkpoints, self._render_error), {*always, of_metrics.pattern}
+            routes = tuple(
+                route if route.pattern in exempt else gate.around(route.wrapped(saved.around)) for route in routes
+            )
         if settings.site.epoch:
-            always = {route.pattern for route in (*self.health.routes(), *for_nodes)}
             routes = tuple(route if route.pattern in always else route.wrapped(self._once_open) for route in routes)
         return (*public, *middleware.around(routes))
+
+    def _render_error(self, request: Request, error: AmberioError) -> Response:
+        is_iam = (request.operation or "").startswith("iam_")
+        return (late_refusal if is_iam else self.services.s3.render_http_error)(request, error)
 
     def _once_open(self, operation: Operation) -> Operation:
         async def handle(request: Request) -> Response:
@@ -514,7 +547,7 @@ class Server(Collector):
 
 
 def _build_tiering(origins: OriginAccess, guards: CheckpointGuards) -> Tiering:
-    cache, totals = origins.cache, origins.backlogs.totals
+    cache = origins.cache
     return Tiering(
         origins.context,
         origins.registers,
@@ -523,7 +556,7 @@ def _build_tiering(origins: OriginAccess, guards: CheckpointGuards) -> Tiering:
         cache.pages,
         cache.store,
         cache.index,
-        totals,
+        origins.backlogs,
         guards.before_removal,
     )
 

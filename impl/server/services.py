@@ -3,12 +3,13 @@
 This module needs only the node's interface, so the tests of the APIs can use it with a test double.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from impl.access.auth.verifier import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
+from impl.access.principal import LookUpLoan
 from impl.api.http.routes import Route
 from impl.api.iam.api import IamApi
 from impl.api.iam.issuer_client import IssuerClient
@@ -54,7 +55,9 @@ class Services:
         clock: Clock,
         random: Random,
         access_keys: KeyRing,
+        reload_trouble: Callable[[], str | None],
         s3_operations: Mapping[str, Handle],
+        lender: Callable[[Buckets], LookUpLoan | None],
         issuer_client: IssuerClient,
         spool_directory: Path | None,
     ) -> None:
@@ -66,15 +69,14 @@ class Services:
 
         self.keys = keys
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
-        self.encryption = encryption = Encryption(node, self.keys, random, vault, settings.site.signed_since_ms)
+        self.encryption = encryption = Encryption(
+            node, self.keys, random, vault, settings.site.signed_since_ms, access_keys
+        )
         self.rotation = Rotation(
             node, self.keys, clock, settings.encryption.rotation_grace_s, writers.outboxes, guards.release_keys
         )
 
         self.directory = directory = Directory(node, access_keys, self.keys, clock, random)
-        self.verifier = verifier = Verifier(access_keys, s3.region, clock, s3.simple_keys, s3.signature_v2, directory)
-        self.iam = IamApi(node, verifier, settings.access.oidc_issuers, issuer_client)
-
         self.buckets = buckets = Buckets(
             node,
             clock,
@@ -88,13 +90,17 @@ class Services:
             default_origin=default_origin(settings),
             default_origin_id=default_origin_ids(settings),
         )
+        self.verifier = verifier = Verifier(
+            access_keys, s3.region, clock, s3.simple_keys, s3.signature_v2, directory, lender(buckets)
+        )
+        self.iam = IamApi(node, verifier, settings.access.oidc_issuers, issuer_client)
         self.lifecycle = Lifecycle(buckets)
         self.access_logs = AccessLogs(buckets)
 
         self.s3 = S3Api(
             buckets, cache, s3, verifier, iam=self.iam.handle, logs=self.access_logs, of_components=s3_operations
         )
-        self.native = NativeApi(buckets)
+        self.native = NativeApi(buckets, reload_trouble)
         self._ownership = OwnershipApi(buckets)
         self._guard = AccessGuard(buckets, verifier, settings.native, settings.monitoring)
 

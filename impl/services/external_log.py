@@ -1,5 +1,6 @@
 """The interface of a log that stores some buckets instead of the registers. The log tier implements it."""
 
+import asyncio
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
@@ -8,6 +9,7 @@ from typing import Final, Protocol
 import msgspec
 
 from impl.base.background import Job
+from impl.base.errors import ConfigError
 from impl.config.settings import ExternalLogSettings
 from impl.node.interface import ObjectWriter
 from impl.node.store import ObjectStore
@@ -35,6 +37,22 @@ class LoggedStore(ObjectStore, Protocol):
         """Return a combined store that routes the logged paths to this store, and all others to `registers`."""
 
 
+class StartCheck(Job):
+    """A check of the configuration against stored data, which a node can make only once it reaches other nodes.
+
+    Attributes:
+        attempted: An event that is set when the first attempt has ended, with or without a result.
+        failed: An event that is set if the node must stop with the error `failure`.
+    """
+
+    def __init__(self) -> None:
+        self.attempted, self.failed = asyncio.Event(), asyncio.Event()
+        self.failure: ConfigError | None = None
+
+    async def require(self) -> None:
+        """Return once the check has passed. Raises AmberioError if it has failed, or cannot be made now."""
+
+
 class ExternalLog(Job):
     """A node's interface to the external log, which stores some buckets and ships its entries to the default origin.
 
@@ -42,6 +60,8 @@ class ExternalLog(Job):
     """
 
     settings: ExternalLogSettings
+    start_check: StartCheck
+    """The check that the choice of logged buckets hides no data."""
 
     @abstractmethod
     def store(self, registers: ObjectWriter, before_write: BeforeWrite) -> LoggedStore:

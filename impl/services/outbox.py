@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from impl.base.errors import Overloaded
 from impl.base.model import INLINE_BODY_BYTES_MAX, NULL_VERSION, RECENT_WRITES_MAX, SYSTEM_START, Applied, Head, Stored
+from impl.node.deadlines import FENCE
 from impl.node.interface import ObjectNode
 from impl.protocol.change import recorded
 from impl.protocol.operations import Condition
@@ -33,10 +34,14 @@ BYTES_MAX: Final = INLINE_BODY_BYTES_MAX * 3 // 4
 """The maximum encoded size of an outbox with a newly announced entry. The rest of the head is for confirmations."""
 ABANDON_MS: Final = 60_000
 """The time after which an announced change that has not happened is abandoned."""
+PROPOSE_MS: Final = ABANDON_MS // 2
+"""The time for which a node may propose a change after it has announced that change in the outbox.
+
+It is shorter than `ABANDON_MS`, so that a node with a slow clock has stopped before another abandons the change.
+"""
 
 START: Final = SYSTEM_START + "o/"
 TRIES_MAX: Final = 32
-_NEVER: Final = Condition("etag_is", "no version has this")
 
 
 class Origin(msgspec.Struct, frozen=True, array_like=True):
@@ -132,11 +137,11 @@ def announced(entries: Entries, entry: OutboxEntry) -> Entries:
 def finished(entries: Entries, entry: OutboxEntry, now_ms: int) -> Entries:
     """Return the entries with an announced entry replaced by its confirmed form, `entry` (`Finish` in Outbox.tla).
 
-    If the announced entry is gone, it was either delivered or abandoned. It is added again only if it is old enough
-    that it may have been abandoned, because a duplicate delivery is better than none.
+    If the announced entry is gone, it was delivered, unless a jump of the cluster's time had it abandoned early. An
+    overdue entry is therefore added again, because a duplicate delivery is better than none.
     """
     found = next((other for other in entries if other.id == entry.id), None)
-    is_needed = found.applied is None if found else now_ms > entry.time_ms + ABANDON_MS // 2
+    is_needed = found.applied is None if found else now_ms > entry.time_ms + PROPOSE_MS
     return (*withdrawn(entries, entry), entry) if is_needed else entries
 
 
@@ -225,10 +230,11 @@ class Outboxes:
     async def abandon(self, path: str, entry: OutboxEntry) -> Entries:
         """Remove an announced change from the outbox unless it has happened, and return the remaining entries.
 
-        A minority of the replicas may have accepted the change, which a read might not notice. This method therefore
-        first makes a write that is always refused, which decides the outcome of the change permanently.
+        A read might not notice the change, if only a minority of the replicas has accepted it, or if it is on its way
+        to the log. This method therefore first makes a write that is always refused, and that decides the outcome of
+        the change permanently (deadlines.py).
         """
-        await self._node.delete(path, condition=_NEVER, write_id=None, version=NULL_VERSION)
+        await self._node.delete(path, condition=FENCE, write_id=None, version=NULL_VERSION)
         return await self.update(path, lambda entries: withdrawn(entries, entry))
 
     async def waiting(self) -> AsyncIterator[tuple[str, str, Waiting]]:

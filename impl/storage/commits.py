@@ -14,13 +14,16 @@ from impl.base.errors import AmberioError, DiskFull
 from impl.base.model import Rows
 from impl.config.limits import AdvancedSettings
 from impl.protocol.acceptor import raised_floors
+from impl.protocol.order import highest_stamp
 from impl.storage.disks import DataDisk
-from impl.storage.engine import PROMISED, WATERMARK, Batch, Put, as_error
+from impl.storage.engine import PROMISED, STAMPED, WATERMARK, Batch, Put, as_error
 from impl.storage.listing import unpacked
 from impl.storage.steps import PendingStep
 from impl.storage.watermarks import StoredWatermarks
 from impl.tracing.tracer import Tracer
 
+STAMPS_BATCH: Final = 10_000
+"""The amount by which a disk's bound on stamps is raised ahead, so that few commits have to write it."""
 QUEUE_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
@@ -164,6 +167,8 @@ class GroupCommits:
         promised_round = max(job.step.register.promised.round for job in newest.values())
         if promised_round > state.number(PROMISED):
             numbers[PROMISED] = promised_round + self._advanced.rounds_batch
+        if (stamp := max(highest_stamp(job.step.register.head) for job in newest.values())) > state.number(STAMPED):
+            numbers[STAMPED] = stamp + STAMPS_BATCH
         batch = Batch(
             puts=[Put(job.path, job.slot, job.step.register) for job in kept],
             gone=gone,

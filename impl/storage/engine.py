@@ -56,6 +56,8 @@ PROMISED: Final = "promised"
 
 The bound remains available if the row with a promise is lost.
 """
+STAMPED: Final = "stamped"
+"""The key of the counter that holds an upper bound on the stamps of all heads ever accepted on this disk."""
 ALL_EVENTS: Final = 2**63 - 1
 """The value of `Batch.prune` that deletes all previously stored trace events."""
 

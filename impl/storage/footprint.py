@@ -113,7 +113,7 @@ class Footprint:
         if head is None or path.startswith(UPLOAD_PARTS_START):
             return
         if not self._is_cache(head.origin):
-            parts = {ref for version in head.versions for ref in replicated(version.parts)}
+            parts = {ref for body in head.bodies for ref in replicated(body.parts)}
             totals.other_part_bytes += sign * sum(ref.size_bytes for ref in parts)
             return
         row_bytes = ROW_BYTES + PATH_COPIES * len(path) + sum(len(name) + len(value) for name, value in head.attributes)
@@ -121,7 +121,7 @@ class Footprint:
         totals.metadata_bytes += sign * row_bytes
         totals.inline_bytes += sign * inline_bytes(head)
         if (kind := _why_dirty(register, head)) is not None:
-            size_bytes = (0 if head.is_indexed else head.size_bytes) + (0 if is_clean(register) else row_bytes)
+            size_bytes = head.queued_bytes - head.is_indexed * head.size_bytes + (not is_clean(register)) * row_bytes
             if total_bytes := totals.dirty_bytes.pop(kind, 0) + sign * size_bytes:
                 totals.dirty_bytes[kind] = total_bytes
 

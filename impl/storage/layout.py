@@ -3,6 +3,8 @@
 cluster.json      the cluster's configuration (impl/cluster/registry)
 settings.json     the agreed settings that the cluster has confirmed (impl/node/startup/settings_record.py)
 disk-table        which disk this is, and the node's disks (multidisk/discovery.py)
+missing-disks-are-lost            lets the next start go on with too few disks (impl/node/startup/disks.py)
+birth-stamp       shows whether the directory is a copy (impl/host/birth_stamp.py)
 lock              held while a process uses the directory
 registers.db      every register of this node (registers.py), with its -wal and -shm; its format is the directory's
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)
@@ -16,7 +18,8 @@ slots/<slot>/shards/<name>        the shards of stripes (parts.py)
 striping          says that this node has had stripes, so it maintains them even without a rule (impl/node/erasure)
 membership        the latest membership that the node has recorded (impl/node/topology.py)
 master-keys.json  the fingerprints of the master keys in use, for `amberio doctor` (impl/server/key_record.py)
-restored-epoch    the membership epoch of a restored backup (impl/node/startup/restored_epoch.py)
+restored-epoch    the membership epoch and watermarks of a restored backup (impl/node/startup/restored_epoch.py)
+accounts.json     the names that the credentials file has had (impl/server/account_names.py)
 joined.json       the configuration that a node has fetched with `join` (impl/server/joining.py)
 audit/            the audit log, on the first disk (impl/services/admin/audit_log.py)
 hot/              the log tier's copy of recent entries, on the first disk (impl/components/logtier/opening.py)
@@ -44,6 +47,7 @@ LOCK: Final = "lock"
 AGREED_SETTINGS: Final = "settings.json"
 STRIPING: Final = "striping"
 NEEDS_ORIGIN: Final = "needs-archive"
+ACCOUNTS: Final = "accounts.json"
 JOINED: Final = "joined.json"
 MEMBERSHIP: Final = "membership"
 MASTER_KEYS: Final = "master-keys.json"
@@ -53,6 +57,7 @@ OF_THE_NODE: Final = (
     AGREED_SETTINGS,
     STRIPING,
     NEEDS_ORIGIN,
+    ACCOUNTS,
     JOINED,
     MEMBERSHIP,
     MASTER_KEYS,
@@ -60,6 +65,7 @@ OF_THE_NODE: Final = (
 )
 """The names of the files that describe the whole node, and are therefore copied to each of its disks."""
 DISK_TABLE: Final = "disk-table"
+DISKS_LOST: Final = "missing-disks-are-lost"
 AUDIT: Final = "audit"
 HOT: Final = "hot"
 MIRRORS: Final = "mirrors"
@@ -165,7 +171,7 @@ class DirectoryLock:
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            holder = os.pread(self._descriptor, 64, 0).decode(errors="replace").strip()
+            holder = os.pread(self._descriptor, 64, 0).decode(errors="backslashreplace").strip()
             os.close(self._descriptor)
             raise DirectoryInUse(
                 f"{directory}: process {holder or '(unknown)'} uses this data directory; "

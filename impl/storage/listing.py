@@ -58,10 +58,10 @@ def accepted_nothing(ballot: Ballot) -> Register:
 
 
 def without_older(register: Register) -> Register:
-    """Return the register with the older versions removed from its head."""
-    if register.head is None or not register.head.older:
+    """Return the register with the older versions and the kept heads removed from its head."""
+    if register.head is None or not (register.head.older or register.head.kept):
         return register
-    return msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, older=()))
+    return msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, older=(), kept=()))
 
 
 def without_body(head: Head) -> Head:
@@ -88,6 +88,8 @@ def without_body(head: Head) -> Head:
         lineage=head.lineage,
         is_indexed=head.is_indexed,
         index=head.index,
+        order=head.order,
+        kept=head.kept,
     )
 
 

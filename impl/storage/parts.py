@@ -31,6 +31,7 @@ from prometheus_client.registry import Collector
 from impl.base import metrics
 from impl.base.environment import Disk
 from impl.base.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.base.model import PART_BYTES
 from impl.base.threads import CORES, Threads
 from impl.bodies import shard
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
@@ -112,6 +113,15 @@ class PartStore(Collector):
         for span, piece in (pieces or {}).items():
             self._hot.offer((digest, span), piece)
         return pieces
+
+    async def get_range(self, slot: int, digest: str, span: range) -> bytes:
+        """Read and verify one byte range of a part, by its block checksums if they are cached. Raises as `get` does."""
+        if (piece := self.hot_piece(slot, digest, span)) is not None:
+            return piece
+        is_known = (slot, digest) in self.verified and 0 <= span.start < span.stop <= PART_BYTES
+        if is_known and (pieces := await self.get_pieces(slot, digest, [span])):
+            return pieces[span]
+        return (await self.get(slot, digest))[span.start : span.stop]
 
     def hot_piece(self, slot: int, digest: str, span: range) -> bytes | None:
         """Return a byte range of a part from memory, or None unless `get_pieces` has cached exactly that range.
@@ -231,7 +241,7 @@ class PartStore(Collector):
             self._write(slot, digest, chunks)
         except OSError as error:
             raise _as_error(error, digest) from error
-        self._learn((slot, digest), chunks)
+        self.verified.learn((slot, digest), chunks)
         self._stored += 1
         self._stored_bytes += size_bytes
         self._count(slot, size_bytes)
@@ -244,9 +254,6 @@ class PartStore(Collector):
 
     def _fits(self, digest: str, chunks: Sequence[bytes]) -> bool:
         return sha256(chunks) == digest
-
-    def _learn(self, part: Part, chunks: Sequence[bytes]) -> None:
-        self.verified.learn(part, chunks)
 
     def _is_whole(self, size_bytes: int, slot: int, digest: str) -> bool:
         if self._files.size_bytes(slot, digest) != size_bytes:
@@ -276,7 +283,7 @@ class PartStore(Collector):
         part = self._read_file(slot, digest)
         if not self.verified.confirm_whole((slot, digest), part):
             part = self._right(slot, digest, part)
-            self._learn((slot, digest), (part,))
+            self.verified.learn((slot, digest), (part,))
         self.uses.used((slot, digest))  # not before: attempts to repair unreadable garbage would keep it forever
         self._read += 1
         return part
@@ -422,7 +429,8 @@ def _as_error(error: OSError, digest: str) -> AmberioError:
 class ShardStore(PartStore):
     """A node's store of erasure-coded shards.
 
-    Where an inherited method takes a digest, pass the name of a shard (impl/bodies/shard.py).
+    Where an inherited method takes a digest, pass the name of a shard (impl/bodies/shard.py). `get` always verifies
+    the SHA-256. Pieces of shards are not kept in memory, because a shard's name does not fix its content.
     """
 
     is_name = shard.NAME.fullmatch
@@ -433,6 +441,14 @@ class ShardStore(PartStore):
         self._disk = disk
         self.is_used = any(disk.size_bytes(each.path / STRIPING) is not None for each in directories.serving.values())
         """Whether this node has ever used stripes (erasure-coded parts)."""
+
+    async def get_piece(self, slot: int, name: str, span: range) -> shard.Piece:
+        """Read and verify the bytes of a shard's content at the offsets in `span`. Raises as `get` does.
+
+        Only the header and the blocks of the range are read, unless the shard has no checksums in `verified` or fails
+        the check. The whole shard is then verified against its SHA-256.
+        """
+        return await asyncio.get_running_loop().run_in_executor(self._threads, self._get_piece, slot, name, span)
 
     async def record_use(self) -> None:
         """Write a marker file to each disk saying that this node has used stripes, and set `is_used`.
@@ -464,11 +480,22 @@ class ShardStore(PartStore):
             return False
         return True
 
-    def _learn(self, part: Part, chunks: Sequence[bytes]) -> None:
-        """Cache no checksums, because a shard's name does not fix its content. Reads check its embedded digests."""
-
     def _get(self, slot: int, name: str) -> bytes:
-        return self._right(slot, name, self._read_file(slot, name))
+        file = self._right(slot, name, self._read_file(slot, name))
+        self.verified.learn((slot, name), (file,))
+        return file
+
+    def _get_piece(self, slot: int, name: str, span: range) -> shard.Piece:
+        first = shard.header_bytes(name)
+        in_file = range(first + span.start, first + span.stop)
+        if (slot, name) in self.verified and (pieces := self._get_pieces(slot, name, [in_file])):
+            with suppress(OSError):  # the header has its own digest, so its whole block need not be read
+                if digests := shard.digests_in(name, self._files.read_spans(slot, name, [range(first)])[0]):
+                    return shard.Piece(digests, pieces[in_file])
+        file = self._get(slot, name)
+        digests = shard.digests_in(name, file[:first])
+        assert digests is not None, "the whole file has just been verified"
+        return shard.Piece(digests, file[in_file.start : in_file.stop])
 
 
 _CHECKSUM_BYTES: Final = 8

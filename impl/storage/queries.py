@@ -262,10 +262,10 @@ class Queries:
     async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
         """Return up to `limit` registers that wait to be shipped to an origin, oldest write first.
 
-        `after` is the write time in milliseconds and the path of the previous page's last entry, or NOTHING_AFTER.
+        `after` is the stamp and the path of the previous page's last entry, or NOTHING_AFTER.
         """
         rows = await self._rows(lambda view: view.unshipped(after, limit))
-        return sorted(rows, key=attrgetter("since_ms", "path"))[:limit]
+        return sorted(rows, key=attrgetter("stamp", "path"))[:limit]
 
     @_of_one_table
     async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
@@ -393,7 +393,7 @@ def _merge_pages(
 
 
 def _names_parts(head: Head | None) -> bool:
-    return head is not None and (bool(head.parts) or any(version.parts for version in head.older))
+    return head is not None and head.names_parts
 
 
 async def _check_file(disk: DataDisk, first: int, count: int) -> int:

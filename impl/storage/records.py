@@ -8,6 +8,8 @@
   start, the events on the remaining disks therefore belong to a trace that is already complete.
 - The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, or the oldest that this release supports
   if that is higher. Startup writes it to all disks.
+- The *cluster token* is the random part of the cluster's id (impl/node/startup/bootstrap.py). It is written with the
+  incarnation, so every disk that has recorded a start has it. Disks from before release 1.5 have the token 0.
 - *Ballot rounds* are reserved in blocks, above the rounds recorded on any disk. One durable record suffices, because
   startup reads all disks, and `disk_labels.py` detects an empty disk, whose predecessor may have had the only record.
   For the same reason, a start with a missing disk begins a new disk generation (impl/node/startup/opening.py).
@@ -20,7 +22,7 @@ from typing import Final
 import msgspec
 import structlog
 
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, ConfigError
 from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import DiskEntry, renewed
 from impl.storage.disks import DataDisk, DiskSet
@@ -44,6 +46,7 @@ FIRST: Final = 1
 INCARNATIONS: Final = 2**20
 """The number of incarnation numbers that are set aside for the starts within one disk generation."""
 FIRST_SIGNING_VERSION: Final = 3
+CLUSTER_TOKEN: Final = "cluster token"
 UNSIGNED_PAST: Final = "unsigned past"
 """The counter that is 1 on disks which have served a cluster version before FIRST_SIGNING_VERSION."""
 
@@ -69,6 +72,7 @@ class NodeRecords:
         """The cluster version whose format the disks have; never below `version`."""
         self.has_unsigned_past = any(_has_unsigned_past(disk.state) for disk in disks.all)
         """Whether the disks have served a release before 1.1, which may have shipped unsigned labels to origins."""
+        self._cluster_token = _cluster_token(disks)
         self._begun = 0
         self._rounds = max(disk.state.number(ROUNDS) for disk in disks.all)
         for disk in disks.all:
@@ -110,6 +114,11 @@ class NodeRecords:
     def has_served(self) -> bool:
         """Whether an initialised disk has recorded a start. Only then do the disks show the cluster version."""
         return any(disk.disk_generation and disk.state.number(INCARNATION) for disk in self._disks.serving)
+
+    @property
+    def cluster_token(self) -> int | None:
+        """The random part of the cluster's id, or None if no disk has recorded a start."""
+        return self._cluster_token if self._begun or self.has_served else None
 
     @property
     def is_restored(self) -> bool:
@@ -156,7 +165,7 @@ class NodeRecords:
             if 0 < (incarnation := disk.state.number(INCARNATION)) < self.last_incarnation:
                 yield disk.number, incarnation, disk.engine.events()
 
-    def begin(self, version: int = OLDEST, traced: Collection[int] = ()) -> None:
+    def begin(self, version: int = OLDEST, traced: Collection[int] = (), cluster_token: int = 0) -> None:
         """Record a new incarnation on each disk, and delete the stored trace events in the same transaction.
 
         The trace of the previous incarnation must have been completed first, from `events_left`.
@@ -166,6 +175,7 @@ class NodeRecords:
             traced: The incarnations for which the node has trace files. The new incarnation is above those in its disk
                 generation. The files may be the only record of earlier starts: a spare that loses its disk repeats the
                 first disk generation, because no other node has known it.
+            cluster_token: The random part of the cluster's id, unless the disks have it already.
         """
         taken = (each for each in traced if each // INCARNATIONS == self.incarnation // INCARNATIONS)
         incarnation = max(self.incarnation, 1 + max(taken, default=0))
@@ -174,6 +184,9 @@ class NodeRecords:
         numbers = {**versioned.numbers, INCARNATION: incarnation} | (
             {UNSIGNED_PAST: 1} if self.has_unsigned_past else {}
         )
+        self._cluster_token = self._cluster_token or cluster_token
+        if self._cluster_token:
+            numbers[CLUSTER_TOKEN] = self._cluster_token
         for disk in self._disks.serving:
             disk.write_before_start(Batch(prune=ALL_EVENTS, numbers=numbers, version=versioned.version))
         self._begun = incarnation
@@ -272,6 +285,14 @@ def next_incarnation(last: int, disk_generation: int) -> int:
     use them to distinguish old reports about this node from new ones.
     """
     return 1 + max(last, (max(disk_generation, FIRST) - FIRST) * INCARNATIONS)
+
+
+def _cluster_token(disks: DiskSet) -> int:
+    """Return the cluster token that the disks have recorded, or 0. Raises ConfigError if they differ in it."""
+    found = {token: disk.directory for disk in disks.all if (token := disk.state.number(CLUSTER_TOKEN))}
+    if len(found) > 1:
+        raise ConfigError(f"{' and '.join(map(str, found.values()))} are disks of different clusters; check the mounts")
+    return max(found, default=0)
 
 
 def _has_unsigned_past(state: DiskState) -> bool:

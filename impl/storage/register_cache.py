@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from impl.base.model import Head, Register, Version
+from impl.protocol.order import highest_stamp
 
 ENTRY_BYTES: Final = 700
 """The estimated size of an entry without its path and body: head, ballots, a few recent writes."""
@@ -63,8 +64,8 @@ def _size_bytes(path: str, register: Register) -> int:
     if head is not None:
         size_bytes += RECENT_BYTES * len(head.recent) + content_bytes(head)
         size_bytes += len(head.write_ids.fingerprints) if head.write_ids else 0
-        for version in head.older:
-            size_bytes += VERSION_BYTES + content_bytes(version)
+        size_bytes += sum(VERSION_BYTES + content_bytes(version) for version in head.older)
+        size_bytes += sum(ENTRY_BYTES + content_bytes(kept) for kept in head.kept)
     return size_bytes
 
 
@@ -80,13 +81,14 @@ class Backlog:
     """The number and total size of a node's heads that wait to be shipped to an origin.
 
     `quarantined` counts the heads that the origin refuses, which the other totals exclude. The event `grew` is set
-    whenever a waiting head is added.
+    whenever a waiting head is added. `stamp` is at least the stamp of every head that the node has ever accepted.
     """
 
     def __init__(self) -> None:
         self.registers = 0
         self.size_bytes = 0
         self.quarantined = 0
+        self.stamp = 0
         self.grew = asyncio.Event()
 
     def load(self, registers: int, size_bytes: int, quarantined: int) -> None:
@@ -116,11 +118,12 @@ class Backlog:
 
     def change(self, before: Register, after: Register) -> None:
         """Update the totals for a register that changed from `before` to `after`."""
+        self.stamp = max(self.stamp, highest_stamp(after.head))
         self.quarantined += (after.quarantined is not None) - (before.quarantined is not None)
         if before.head is not None and before.waits_for_origin:
             self.registers -= 1
-            self.size_bytes -= before.head.size_bytes
+            self.size_bytes -= before.head.queued_bytes
         if after.head is not None and after.waits_for_origin:
             self.registers += 1
-            self.size_bytes += after.head.size_bytes
+            self.size_bytes += after.head.queued_bytes
             self.grew.set()

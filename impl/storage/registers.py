@@ -34,6 +34,7 @@ from impl.storage.digests import SlotDigests
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
 from impl.storage.engine import (
     PROMISED,
+    STAMPED,
     Batch,
     CorruptPages,
     CorruptRow,
@@ -111,6 +112,7 @@ class Registers(Collector):
     def attach(self, disk: DataDisk) -> None:
         """Begin serving the slots of a started disk, and load its backlog totals and slot digests."""
         if not disk.is_failed:
+            self.backlog.stamp = max(self.backlog.stamp, disk.state.number(STAMPED))
             self.backlog.load(*unless_corrupt(disk.owned(disk.engine).waiting, disk.repair))
             unless_corrupt(partial(self.digests.compute, self._loop, disk), disk.repair)
         self._cold[disk] = {}
@@ -168,6 +170,10 @@ class Registers(Collector):
     def is_changing(self, path: str) -> bool:
         """Return whether a step of a path is waiting to be committed, or is held back by `paused`."""
         return path in self._in_flight or path in self._held
+
+    def changing(self) -> list[str]:
+        """Return the paths with unpublished steps, whose results a query of the disks may already show."""
+        return list(self._in_flight)
 
     async def await_published(self, disk: DataDisk, prefix: str, rows: Rows) -> None:
         """Wait until single-path reads see every change in `rows`, the result of scanning a disk for `prefix`.

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -119,6 +120,40 @@ def test_a_pass_that_ignores_cancellation_does_not_block_the_shutdown(monkeypatc
             may_end.set()
 
     asyncio.run(scenario())
+
+
+def test_a_task_that_nobody_has_closed_ends_when_its_loop_cancels_it() -> None:
+    async def scenario() -> None:
+        running = BackgroundTask("forgotten", AsyncMock(), lambda: asyncio.sleep(WAIT_S), waits_first=True)
+        running.start()
+        await asyncio.sleep(0)
+        (task,) = asyncio.all_tasks() - {asyncio.current_task()}
+        task.cancel()
+        await asyncio.sleep(0)
+        has_ended = task.done()
+        await running.close()
+        assert has_ended
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("instead", [None, InternalError("the clean-up has failed")])
+def test_a_closed_task_ends_even_if_its_pass_loses_the_cancellation(instead: Exception | None) -> None:
+    async def scenario() -> int:
+        async def run_pass() -> None:
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(WAIT_S)
+            if instead is not None:
+                raise instead
+
+        wait = AsyncMock(side_effect=asyncio.CancelledError)
+        running = BackgroundTask("tidying", run_pass, wait, waits_first=False)
+        running.start()
+        await asyncio.sleep(0)
+        await running.close()
+        return wait.await_count
+
+    assert asyncio.run(scenario()) == 0
 
 
 def counted(*tasks: BackgroundTask) -> Iterator[tuple[str, float]]:

@@ -186,6 +186,7 @@ def test_a_rate_limit_covers_a_tenants_admin_requests(nodes: IamNodes) -> None:
 def test_a_visit_is_in_the_log_of_its_website_whatever_its_path(nodes: IamNodes, alice: Caller) -> None:
     site, other = alice.bucket(), alice.bucket()
     alice.s3.put_bucket_website(Bucket=site, WebsiteConfiguration={"IndexDocument": {"Suffix": "index"}})
+    alice.s3.delete_public_access_block(Bucket=site)
     alice.s3.put_object(Bucket=site, Key="index", ACL="public-read")
     logs = logs_of(alice, site)
     for path, status in (("/", 200), (f"/{other}/k", 403)):

@@ -187,7 +187,9 @@ def test_a_bucket_can_be_given_to_a_tenant(nodes: IamNodes, other: Caller) -> No
 
 
 def test_a_user_without_the_right_to_list_all_buckets_sees_those_that_it_may_list(owner: Caller) -> None:
-    shown, _ = owner.bucket(), owner.bucket(ACL="public-read")
+    shown, public = owner.bucket(), owner.bucket()
+    owner.s3.delete_public_access_block(Bucket=public)
+    owner.s3.put_bucket_acl(Bucket=public, ACL="public-read")
     user = owner.user("ann", allow("s3:ListBucket", S3 + shown))
     assert [bucket["Name"] for bucket in user.s3.list_buckets()["Buckets"]] == [shown]
 
@@ -321,6 +323,7 @@ def test_each_setting_of_the_public_access_block_has_its_effect_and_no_other(
             "RestrictPublicBuckets": {is_public(nodes, f"{bucket}/by-policy")},
         }
 
+    s3.delete_public_access_block(Bucket=bucket)
     before = possible()
     s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={flag: True})
     assert s3.get_public_access_block(Bucket=bucket)["PublicAccessBlockConfiguration"] == {
@@ -345,7 +348,9 @@ def test_ownership_controls_decide_who_owns_an_object_and_whether_acls_count(
         assert reads(other, bucket) == ("ok" if is_writers else DENIED)
         return bool(is_writers)
 
-    bucket = owner.bucket(ACL="public-read-write", ObjectOwnership="ObjectWriter")
+    bucket = owner.bucket(ObjectOwnership="ObjectWriter")
+    owner.s3.delete_public_access_block(Bucket=bucket)
+    owner.s3.put_bucket_acl(Bucket=bucket, ACL="public-read-write")
     assert stays_the_writers("bucket-owner-full-control")
     control("BucketOwnerPreferred")
     assert not stays_the_writers("bucket-owner-full-control") and stays_the_writers("public-read")

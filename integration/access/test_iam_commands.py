@@ -37,7 +37,7 @@ def test_a_user_is_set_up_explained_and_removed_as_the_manual_says(
     nodes: IamNodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    operator, (policy,) = nodes.operator, re.findall("(?s)```json(.*?)```", PAGE)
+    operator, (policy,) = nodes.operator, re.findall("(?s)```json(.*?)```", PAGE.partition("## Why")[0])
     Path("home.json").write_text(policy)
     operator.s3.create_bucket(Bucket="homes")
     lines = re.findall("(?m)^amberio (.*)", PAGE.partition("## Why")[0])

@@ -100,6 +100,13 @@ def test_an_invalid_expired_or_untrusted_token_is_refused(issuer: Issuer) -> Non
         assert outcome(issuer.sign_in, role=role, **change) == expected, change
 
 
+def test_a_role_admits_no_token_unless_its_trust_policy_names_the_subject(issuer: Issuer) -> None:
+    owner = issuer.nodes.tenant()
+    provider, _ = issuer.trusted_by(owner, issuer.url)
+    assert outcome(owner.role, name="all", trust={"Principal": {"Federated": provider}}) == "MalformedPolicyDocument"
+    assert outcome(issuer.sign_in, role=owner.role("anyone", {"Principal": "*"}, allow("*"))) == "AccessDenied"
+
+
 def test_an_issuer_must_be_listed_by_the_operator_and_must_answer(issuer: Issuer) -> None:
     owner, gone = issuer.nodes.tenant(), f"{issuer.url}-gone"
     assert outcome(issuer.trusted_by, owner=owner, url="https://169.254.169.254") == "InvalidInput"
@@ -115,7 +122,9 @@ def test_the_tags_and_the_source_in_a_token_need_trust_and_bind_all_its_sessions
 ) -> None:
     owner = issuer.nodes.tenant()
     provider, _ = issuer.trusted_by(owner, issuer.url)
-    trust, no_guests = {"Principal": {"Federated": provider}}, deny("s3:*", Condition={"StringEquals": {key: "guest"}})
+    is_ann = {"StringEquals": {f"{issuer.url.removeprefix('http://')}:sub": "ann"}}
+    trust = {"Principal": {"Federated": provider}, "Condition": is_ann}
+    no_guests = deny("s3:*", Condition={"StringEquals": {key: "guest"}})
     first = owner.role(
         "first", trust, allow("*", Condition={"ArnLike": {"aws:FederatedProvider": provider}}), no_guests
     )

@@ -62,6 +62,14 @@ def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes
     assert recorded >= {f"bytes_max={most}" for most in acknowledged[1:]}
 
 
+def test_a_denial_survives_a_kill_right_after_its_response(tmp_path: Path) -> None:
+    with running(nodes := Nodes(tmp_path, 1, preset=presets.CLOSED)):
+        assert nodes.request("GET /_admin/v1/cluster", by="alice").status == 403
+        nodes.kill("n1")
+        nodes.start()
+        assert [event["account"] for event in nodes.json("audit", "list", "--search", "admin_get_cluster")] == ["alice"]
+
+
 @pytest.mark.deep
 def test_commands_name_a_dead_node_which_later_learns_what_it_missed(nodes: Nodes, tmp_path: Path) -> None:
     nodes.kill("n3")

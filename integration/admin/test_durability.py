@@ -7,10 +7,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
+import pyarrow
 import pytest
+from pyiceberg.catalog.rest import RestCatalog
 
 from impl.node.membership.kinds import KINDS, DataKind
-from integration.support.cluster import read_files, running, wait_until
+from integration.support import presets
+from integration.support.cluster import Nodes, read_files, running, wait_until
 from integration.support.logged import Logged, log_in_etcd
 from integration.support.registries import ask_etcd
 
@@ -163,7 +166,7 @@ CASES = (
 
 
 def test_every_kind_is_reported_and_has_a_case(nodes: Everything) -> None:
-    tested = {"keys", *(kind for case in CASES for kind in case.kinds)}
+    tested = {"keys", "tables", *(kind for case in CASES for kind in case.kinds)}
     assert set(nodes.amberio("durability", "--json").json["kinds"]) == set(KINDS) == tested
 
 
@@ -185,6 +188,38 @@ def test_destroyed_data_is_reported(nodes: Everything, case: Case) -> None:
     if case.files == ROWS:
         nodes.start()
         nodes.json("cluster", "heal")
+
+
+def test_the_loss_of_any_file_that_a_table_needs_is_reported(tmp_path: Path) -> None:
+    with running(node := Nodes(tmp_path, 1, preset=presets.CLOSED, replication={"total_slots": 4})):
+
+        def totals() -> tuple[int, int, int]:
+            ended = node.amberio("durability", "--json")
+            return ended.code, ended.json["kinds"]["tables"]["total"], ended.json["kinds"]["tables"]["damaged"]
+
+        (s3 := node.client(key="AKIAROOT")).create_bucket(Bucket="lake")
+        storage = {"s3.endpoint": node.url(), "s3.region": "us-east-1"}
+        storage |= {"s3.access-key-id": "AKIAROOT", "s3.secret-access-key": "AKIAROOT-secret"}
+        url, credential = f"{node.url()}/iceberg", "AKIAROOT:AKIAROOT-secret"
+        oauth = {"credential": credential, "oauth2-server-uri": f"{url}/v1/oauth/tokens"}
+        (catalog := RestCatalog("lake", uri=url, warehouse="lake", **oauth, **storage)).create_namespace("db")
+        rows = pyarrow.table({"id": [1]})
+        (table := catalog.create_table("db.t", rows.schema)).append(rows)
+        s3.delete_object(Bucket="lake", Key=table.metadata.metadata_log[0].metadata_file.removeprefix("s3://lake/"))
+        s3.put_object(Bucket="lake", Key="delta/rows.parquet", Body=b"rows")
+        s3.put_object(Bucket="lake", Key=f"delta/_delta_log/{0:020}.json", Body=b'{"add": {"path": "rows.parquet"}}')
+        node.json("sharing", "shares", "create", "partners")
+        node.json("sharing", "shares", "add", "partners", "db.delta", "s3://lake/delta")
+        assert totals() == (0, 2, 0)
+        keys = [each["Key"] for each in s3.list_objects_v2(Bucket="lake")["Contents"]]
+        assert len(keys) == 6, "metadata, manifest list, manifest and rows, and the Delta table's log and rows"
+        for key in keys:
+            body = s3.get_object(Bucket="lake", Key=key)["Body"].read()
+            s3.delete_object(Bucket="lake", Key=key)
+            assert totals() == (1, 2, 1), key
+            s3.put_object(Bucket="lake", Key=key, Body=body)
+        s3.put_object(Bucket="lake", Key=f"delta/_delta_log/{1:020}.json", Body=b'{"add": {"path": "s3://far/rows"}}')
+        assert totals() == (2, 2, 0)
 
 
 def test_an_entry_that_the_log_has_lost_is_reported(nodes: Everything) -> None:

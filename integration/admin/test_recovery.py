@@ -1,4 +1,4 @@
-"""Tests of operator commands after a reconfiguration or a loss: exact paths, hidden buckets, and imports."""
+"""Tests of operator commands after a reconfiguration or a loss: exact paths, a log that is given up, and imports."""
 
 import itertools
 import json
@@ -137,7 +137,7 @@ def test_restore_and_heal_bring_evicted_bodies_back_whatever_code_is_configured(
 
 
 @pytest.mark.deep
-def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> None:
+def test_a_log_that_is_given_up_keeps_keys_and_owners_until_it_is_forgotten(tmp_path: Path) -> None:
     nodes, uploads = site(tmp_path, logged=("first",), healing={"parts_every_s": 0.1}), {}
     with running(nodes):
         s3 = nodes.client()
@@ -150,18 +150,18 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
             uploads[bucket] = at | {"UploadId": s3.create_multipart_upload(**at, **SSE)["UploadId"]}
             s3.upload_part(**uploads[bucket], PartNumber=1, Body=BODY)
 
-        nodes.restart(logged=("second",), secrets=(NEW, OLD))
+        nodes.restart(secrets=(NEW, OLD))
         assert nodes.json("encryption", "rotate")["keys"][1]["state"] == "needed for history"
-        assert all("log.buckets hides" in nodes.amberio("iam", "tenants", "delete", name).err for name in uploads)
-        assert nodes.amberio("backup", "config", tmp_path / "backup.json").err.count("is hidden") == 2
         wait_until(lambda: b"gc_passes_total 0" not in nodes.scrape())
 
-        nodes.restart(logged=("first",), secrets=(NEW,))
+        nodes.restart(secrets=(NEW,))
         for bucket, upload in uploads.items():
             parts = [{"PartNumber": 1, "ETag": s3.list_parts(**upload)["Parts"][0]["ETag"]}]
             s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
             assert nodes.read(f"{bucket}/k") == nodes.read(f"{bucket}/upload") == BODY
 
+        nodes.close()
+        shutil.rmtree(nodes.disk("n1") / "hot")
         nodes.restart(logged=(), secrets=("the newest master key", NEW))
         for command, code in (("encryption rotate", 1), ("iam tenants delete first", 2), ("durability", 2)):
             ended = nodes.amberio(*command.split())

@@ -49,7 +49,7 @@ def test_an_upgrade_keeps_the_earlier_traces_and_raises_no_alert(commit: str, ha
         work(nodes, "old")
         for node in nodes.names:
             nodes.kill(node)  # so that events are left in the databases
-        assert all(b'"schema":2' not in each for each in contents(tmp_path / "traces", "*.ndjson").values())
+        assert all(b'"schema":3' not in each for each in contents(tmp_path / "traces", "*.ndjson").values())
         earlier = contents(tmp_path / "traces", "*.ndjson*")
         nodes.earlier = ()
         nodes.start(*nodes.names)

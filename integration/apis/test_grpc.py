@@ -182,6 +182,7 @@ def test_an_outsider_gets_nothing(nodes: GrpcNodes, alice: Client, bucket: str, 
 
 
 def test_the_permission_to_list_reveals_no_metadata(nodes: GrpcNodes, alice: Client, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     alice.call("PutObject", f"{bucket}/a", metadata={"secret": "yes"})
     allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": f"arn:aws:s3:::{bucket}"}
     s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [allow]}))

@@ -129,6 +129,7 @@ def test_policies_see_whether_a_call_came_by_tls_and_the_relay_cannot_be_skipped
     with running(nodes):
         nodes.grpc().call("CreateBucket", bucket=BUCKET)
         policy = json.dumps({"Statement": [allow | {"Condition": condition}]})
+        nodes.client().delete_public_access_block(Bucket="bucket")
         nodes.client().put_bucket_policy(Bucket="bucket", Policy=policy)
         for kind in nodes.listeners:
             channel = grpc.secure_channel(f"127.0.0.1:{ports[kind]}", trust, OPTIONS)

@@ -83,10 +83,10 @@ OTHERS: tuple[Request, ...] = (
 
 
 def comparable(reply: Reply) -> tuple[int, dict[str, str], bytes]:
-    """Return a response's status, headers and body, without the values that differ between any two requests."""
+    """Return a response's status, headers and body, without the values that differ between any two clusters."""
     headers = {name: value for name, value in reply.headers.items() if name not in OF_THE_MOMENT}
     request_id = reply.headers["x-amberio-request-id"].encode()
-    body = re.sub(rb'"updated_at":"[^"]*"', b'"updated_at":""', reply.body.replace(request_id, b"ID"))
+    body = re.sub(rb'"(updated_at|cluster_id)":"[^"]*"', b"", reply.body.replace(request_id, b"ID"))
     return reply.status, headers, body
 
 

@@ -288,6 +288,7 @@ def test_a_body_of_unknown_length_is_stored_if_it_fits_the_quota_and_else_leaves
 
     public = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{way}/*"}
     node.ok("alice", "PUT", f"/{way}")
+    node.ok("alice", "DELETE", f"/{way}?publicAccessBlock")
     node.ok("alice", "PUT", f"/{way}?policy", {"Statement": [public]})
     node.ok("root", "PUT", f"/_admin/v1/buckets/{way}/quota", {"bytes_max": 20 * MIB})
     body, before = random.randbytes(20 * MIB), set(node.disk("n1").glob("slots/*/parts/*"))

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from botocore.exceptions import ClientError
 
 from impl.base import metrics
 from impl.services.recovery.layout import CHUNKS, MANIFEST
@@ -37,7 +38,8 @@ def test_the_status_and_the_metrics_say_what_the_loss_of_the_site_would_cost(mot
         assert_moved(node.scrape(), metrics.CHECKPOINTS, metrics.RECOVERY_PROBLEMS, metrics.RECOVERY_VERIFIED_SECONDS)
 
         moto.trouble = lambda _: "refuse"
-        home.clients[0].put_bucket_tagging(Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+        with pytest.raises(ClientError, match="NotSaved"):
+            home.clients[0].put_bucket_tagging(Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
         assert says("changes of the settings not saved yet")
         wait_until(lambda: says("problem: n1: the settings are not saved"))
         assert_moved(node.scrape(), metrics.CHECKPOINT_FAILING)

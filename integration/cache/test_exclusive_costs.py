@@ -28,6 +28,7 @@ OVERHEAD_BYTES = 2 * MIB
 
 def cluster(root: Path, nodes: int, lifetime_s: int, size_bytes: int = 1024 * MIB) -> Nodes:
     more = encrypting.settings() | {"archive": {"request_lifetime_s": lifetime_s}, "cache": {"size_bytes": size_bytes}}
+    more |= {"healing": {"tombstone_grace_s": lifetime_s}}  # Metadata is kept for this long after a write.
     return Nodes(root, nodes, preset=ADMINISTERED, more=more, replication={"total_slots": 16})
 
 

@@ -161,7 +161,8 @@ def test_evicted_registers_are_listed_the_same_in_an_outage(tmp_path: Path, moto
         client.put(f"more{9999 - next(numbers)}", Metadata={"note": "n" * 1500})
         return not any(key.startswith("0") for key in registers(bucket))
 
-    with running(cluster(tmp_path, 1, archive={"request_lifetime_s": 4}, cache={"size_bytes": 2 * MIB})) as own:
+    brief = {"archive": {"request_lifetime_s": 4}, "healing": {"tombstone_grace_s": 1}}
+    with running(cluster(tmp_path, 1, **brief, cache={"size_bytes": 2 * MIB})) as own:
         bucket, numbers = unattached(own, moto), count()
         bucket.origin.put("0 deleted")
         bucket.admin("PUT origin", **bucket.settings(), mode="write_through")

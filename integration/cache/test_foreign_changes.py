@@ -72,7 +72,7 @@ def test_a_changed_object_that_is_not_cached_is_a_conflict(
         elif request == "take-theirs" and bucket.clients[1].get(key) != theirs:
             wrong[key] = "their object is not served"
     assert wrong == {}
-    wait_until(lambda: "conflict" in nodes.amberio("cluster", "status").err)
+    wait_until(lambda: "cannot be shipped" in nodes.amberio("cluster", "status").err)
 
 
 def test_cluster_metadata_copied_onto_a_foreign_object_is_not_trusted(nodes: Nodes, moto: Moto) -> None:
@@ -142,18 +142,22 @@ def test_a_write_destroys_no_unread_object_that_has_appeared_since_attaching(
             bucket.origin.put(key, THEIRS)
         client.list_object_versions(Prefix=f"{name}-read")  # imports it unread
         client.head_object(Key=f"{name}-read")
-        moto.trouble = lambda _: "throttle" if during == "outage" else None
+        moto.trouble = lambda _: "fail" if during == "outage" else None
         write(f"{name}-before")
         write(f"{name}-read")
         with pytest.raises(ClientError, match="OriginConflict") if mode == "write_through" else nullcontext():
             write(f"{name}-unread")
     moto.reset()
     unread = {f"{name}-unread" for name in writes}
-    assert {path.partition("/")[2] for path in bucket.admin("POST origin/flush")["failed"]} == unread
-    objects = (key for key in bucket.origin.listed() if not key.startswith(".amberio/"))
-    assert {key for key in objects if bucket.origin.get(key) == THEIRS} == unread
-    nodes.json("origin", "keep-ours", f"{bucket.name}/put-unread")
-    assert bucket.origin.get("put-unread") == OURS
+    failed = {path.partition("/")[2]: why for path, why in bucket.admin("POST origin/flush")["failed"].items()}
+    held_back = {key for key, why in failed.items() if "waits for" in why}
+    assert failed.keys() - held_back == unread and (mode == "write_back" or not held_back)
+    objects = [key for key in bucket.origin.listed() if not key.startswith(".amberio/")]
+    assert {key for key in objects if bucket.origin.get(key) == THEIRS} - held_back == unread
+    for key in sorted(unread):
+        nodes.json("origin", "keep-ours", f"{bucket.name}/{key}")
+    assert not bucket.admin("POST origin/flush")["failed"]
+    assert {bucket.origin.get(key) for key in objects} == {OURS}
 
 
 def test_an_unread_foreign_object_can_be_copied_onto_itself(nodes: Nodes, moto: Moto) -> None:

@@ -1,4 +1,4 @@
-"""An origin with versioning and object lock keeps each version once, under its key, with its lock."""
+"""An origin with versioning and object lock keeps each version as current objects, with its lock."""
 
 import random
 from collections.abc import Iterator
@@ -17,6 +17,7 @@ from integration.support.presets import ADMINISTERED
 
 pytestmark = pytest.mark.gate
 LARGE = 2 << 20
+BODIES, RECORDS = ".amberio/bodies/", ".amberio/versions/"
 
 
 @pytest.fixture(scope="module")
@@ -56,20 +57,20 @@ def bodies(bucket: Attached, prefix: str) -> list[bytes]:
     return [bucket.origin.get_object(**each)["Body"].read() for each in native(bucket, prefix)]
 
 
-def test_each_version_is_stored_once_until_it_is_deleted(bucket: Attached) -> None:
+def test_an_older_version_is_stored_once_until_it_is_deleted(bucket: Attached) -> None:
     client, written = bucket.clients[0], {}
     for body in map(random.randbytes, (9 << 20, 999, LARGE)):
         written[client.put_object(Key="k", Body=body)["VersionId"]] = body
         client.put_object_tagging(Key="k", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     client.delete_object(Key="k")
-    assert bodies(bucket, "k")[::-1] == list(written.values())
-    assert native(bucket, ".amberio/bodies/") == []
+    assert native(bucket, "k") == []
+    assert bodies(bucket, BODIES)[::-1] == [body for body in written.values() if len(body) >= LARGE]
     bucket.evict_versions()
     assert {version: client.get("k", VersionId=version) for version in written} == written
     for version in list(written)[:2]:
         client.delete_object(Key="k", VersionId=version)
-    wait_until(lambda: len(native(bucket, ".amberio/versions/")) == 2)
-    assert bodies(bucket, "k") == [body]
+    wait_until(lambda: len(native(bucket, RECORDS)) == 2)
+    assert bodies(bucket, BODIES) == [body]
 
 
 @pytest.mark.parametrize("size_bytes", [999, LARGE])
@@ -77,13 +78,14 @@ def test_the_origin_itself_refuses_to_delete_a_locked_version(bucket: Attached, 
     client, until = bucket.clients[0], datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
     lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until}
     ours = {"Key": "k", "VersionId": client.put_object(Key="k", Body=bytes(size_bytes), **lock)["VersionId"]}
-    (body,), (record,) = native(bucket, "k"), native(bucket, ".amberio/versions/")
+    (record,), separate = native(bucket, RECORDS), native(bucket, BODIES)
+    assert len(separate) == (size_bytes == LARGE)
     client.delete_object(Key="k")
-    assert all(refusal(bucket.origin.delete_object, **each) for each in (body, record))
+    assert all(refusal(bucket.origin.delete_object, **each) for each in (*separate, record))
     client.put_object_retention(**ours, Retention={"Mode": "COMPLIANCE", "RetainUntilDate": until + timedelta(days=1)})
     for hold in ("ON", "OFF"):
         client.put_object_legal_hold(**ours, LegalHold={"Status": hold})
-        for found in (bucket.origin.head_object(**each) for each in (body, {"Key": record["Key"]})):
+        for found in (bucket.origin.head_object(**each) for each in (*separate, {"Key": record["Key"]})):
             assert found["ObjectLockRetainUntilDate"] == until + timedelta(days=1)
             assert found.get("ObjectLockLegalHoldStatus", "OFF") == hold
 
@@ -97,7 +99,7 @@ def test_the_origin_also_locks_an_evicted_object_from_before_versioning(nodes: N
     client.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
     client.put_object_lock_configuration(ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
     client.put_object_legal_hold(Key="k", LegalHold={"Status": "ON"})
-    assert refusal(bucket.origin.delete_object, **native(bucket, "k")[0])
+    assert refusal(bucket.origin.delete_object, **native(bucket, BODIES)[0])
     bucket.evict_versions()
     assert client.get("k") == body
 
@@ -108,18 +110,9 @@ def test_a_version_that_waits_for_valid_credentials_gets_its_lock(nodes: Nodes, 
         side.create_bucket(ObjectLockEnabledForBucket=True)
     bucket.admin("PUT origin", **bucket.settings(), mode="write_back")
     assert client.get("k") is None  # so that the write needs no lookup
-    moto.trouble = lambda environ: "refuse"
+    moto.trouble = lambda environ: "refuse" if any("?versioning" in request for request in moto.seen) else None
     client.put("k", b"held", ObjectLockLegalHoldStatus="ON")
     wait_until(lambda: any("?versioning" in request for request in moto.seen[:-1]))
     moto.reset()
-    wait_until(lambda: native(bucket, "k") and native(bucket, ".amberio/versions/"), every_s=0.2)
-    assert refusal(bucket.origin.delete_object, **native(bucket, "k")[0])
-
-
-def test_a_body_is_stored_separately_if_the_origin_expires_old_versions(bucket: Attached) -> None:
-    rule = {"Status": "Enabled", "Filter": {"Prefix": "k"}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
-    bucket.origin.put_bucket_lifecycle_configuration(LifecycleConfiguration={"Rules": [rule]})
-    bucket.origin.put(".amberio/linked")  # as if the rule had come after other versions
-    bucket.clients[0].put("k", body := random.randbytes(LARGE))
-    assert bodies(bucket, ".amberio/bodies/") == [body]
-    assert f"the origin of {bucket.name} has the only" in str(bucket.nodes.request("GET /_admin/v1/cluster").json)
+    wait_until(lambda: native(bucket, "k") and native(bucket, RECORDS), every_s=0.2)
+    assert refusal(bucket.origin.delete_object, **native(bucket, RECORDS)[0])

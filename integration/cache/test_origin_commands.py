@@ -36,7 +36,7 @@ def test_the_origins_key_is_not_on_the_command_line(
     )
     monkeypatch.setenv("AWS_CONFIG_FILE", "config")
     exported = {"Version": 1, "AccessKeyId": "CLOUD", "SecretAccessKey": ORIGIN_SECRET}
-    monkeypatch.setattr("sys.stdin", io.StringIO(json.dumps(exported)))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(json.dumps(exported).encode("utf-16"))))
     bucket = unattached(nodes, moto)
     bucket.origin.put("site/k", b"cloud")
     moto.trouble = lambda request: None if "=CLOUD/" in request["HTTP_AUTHORIZATION"] else "refuse"

@@ -115,3 +115,9 @@ def test_the_default_origin_is_listed_flushed_and_reported_like_any_other(moto: 
         moto.reset()
         assert node.json("origin", "flush", "*", "--wait")["objects"] == 1 and origin.get("photos/cat") == b"a cat"
         assert "the section `archive`" in node.amberio("origin", "detach", "*").err
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_through"])
+def test_a_bucket_that_is_created_by_attaching_blocks_public_access(nodes: Nodes, moto: Moto, mode: str) -> None:
+    block = attached(nodes, moto, mode=mode).clients[0].get_public_access_block()["PublicAccessBlockConfiguration"]
+    assert list(block.values()) == [True] * 4

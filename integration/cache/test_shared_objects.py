@@ -194,6 +194,7 @@ def test_our_policies_apply_to_hits_and_cannot_be_evaded_at_the_origin(nodes: No
     bucket = attached(nodes, moto)
     root, bob = bucket.clients[0], BucketClient(nodes.client("n1", "AKIABOB"), bucket.name)
     allowed = {"Action": ["s3:GetObject", "s3:PutObject"], "Resource": f"arn:aws:s3:::{bucket.name}/public/*"}
+    root.delete_public_access_block()
     root.put_bucket_policy(Policy=json.dumps({"Statement": [{"Effect": "Allow", "Principal": "*", **allowed}]}))
     root.put("secret", b"secret")
     root.put("public/tagged", b"public", Tagging="a=b")

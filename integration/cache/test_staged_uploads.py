@@ -107,7 +107,7 @@ def test_an_encrypted_upload_is_sent_once_and_its_object_is_enough_to_read_it(
 
 
 @pytest.mark.deep
-def test_after_a_crash_shipments_resume_however_slow_and_outdated_ones_are_aborted(tmp_path: Path, moto: Moto) -> None:
+def test_after_a_crash_shipments_resume_however_slow_and_leave_no_upload_behind(tmp_path: Path, moto: Moto) -> None:
     def is_interrupted(key: str) -> bool:
         """Return whether a second shipment of a key has begun, as shown by a probe after the first PUT."""
         own = [line.split()[0] for line in moto.seen if f"/{key}?" in line]
@@ -123,8 +123,8 @@ def test_after_a_crash_shipments_resume_however_slow_and_outdated_ones_are_abort
         own.kill("n1")
         moto.trouble = lambda request: time.sleep(4) if second_part_fails(request) else None
         own.start("n1")
-        wait_until(lambda: not has_uploads(bucket))
-        assert bucket.origin.listed() == ["kept"] and bucket.origin.get("kept") == BODY and times_sent(moto, 1) == 2
+        wait_until(lambda: not has_uploads(bucket) and bucket.origin.listed() == ["kept"])
+        assert bucket.origin.get("kept") == BODY and times_sent(moto, 1) == 2
 
 
 def with_source(

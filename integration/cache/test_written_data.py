@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 
 from impl.config.schema import KIB, MIB
@@ -79,6 +80,23 @@ def test_an_upload_is_cached_as_the_parts_that_its_completion_names(nodes: Nodes
     whole = b"".join(parts[number] for number in sorted(parts))
     assert fetched_bytes(bucket, moto, whole) == 0
     wait_until(lambda: used_bytes(bucket) - before < 1.3 * len(whole))
+
+
+@pytest.mark.parametrize("part_bytes", [8 * MIB, 8_000_000])
+def test_an_upload_is_written_to_the_cache_once_and_not_read_back(moto: Moto, tmp_path: Path, part_bytes: int) -> None:
+    def moved_bytes() -> tuple[int, int]:
+        counters = [psutil.Process(cluster.pid(name)).io_counters() for name in cluster.names]
+        return sum(each.read_chars for each in counters), sum(each.write_bytes for each in counters)
+
+    with running(Nodes(tmp_path, 3, preset=ADMINISTERED)) as cluster:
+        bucket, parts = attached(cluster, moto), [*map(drawn, (part_bytes,) * 3 + (3 * MIB + 5,))]
+        first = Upload(bucket)  # makes each node create its cache, and import what a write needs
+        first.complete({number: first.send(number, BODY) for number in (1, 2, 3)})
+        upload, before = Upload(bucket), moved_bytes()
+        upload.complete({number: upload.send(number, part) for number, part in enumerate(parts, 1)})
+        read, written = ((now - then) / sum(map(len, parts)) for now, then in zip(moved_bytes(), before, strict=True))
+        assert read < 0.5 and written < 1.5
+        assert fetched_bytes(bucket, moto, b"".join(parts)) == 0
 
 
 def test_only_a_part_that_was_replaced_past_the_cache_is_fetched(nodes: Nodes, moto: Moto) -> None:

@@ -66,6 +66,7 @@ def use_buckets(aws: S3Api) -> None:
     assert aws("head-bucket")["BucketRegion"] == "us-east-1"
     assert aws("get-bucket-location") == {"LocationConstraint": None}
     assert aws("get-bucket-abac") == {"AbacStatus": {"Status": "Disabled"}}
+    aws("delete-public-access-block")
     for acl, grants in (("public-read", 2), ("private", 1)):
         aws("put-bucket-acl", acl=acl)
         assert len(aws("get-bucket-acl")["Grants"]) == grants

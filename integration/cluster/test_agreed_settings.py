@@ -15,7 +15,7 @@ from impl.base.environment import RealDisk
 from impl.base.errors import PeerError
 from impl.cluster.peers import Peers
 from impl.cluster.wire import DiskGeneration
-from impl.node.startup.settings_record import Presenting, SettingsRecord
+from impl.node.startup.settings_record import Presenting, SettingsRecord, has_confirmed_settings
 from impl.protocol.upgrade import NEWEST
 from impl.storage.layout import AGREED_SETTINGS
 from integration.support.cluster import Nodes, running, wait_until
@@ -47,7 +47,7 @@ MAY_DIFFER = {
     """,
     "a change waits in its outbox for a node that has the target": """
         s3.rules.targets[]: kind name accounts url path ca_file token region access_key_id secret_access_key
-        s3.rules.targets[]: allow_http
+        s3.rules.targets[]: allow_http allow_unordered
     """,
     "the node's own route to a service, and its credentials there": """
         archive.s3: endpoint allow_http region addressing connect_s read_s
@@ -95,9 +95,9 @@ MAY_DIFFER = {
         catalog: enabled
         sharing: enabled
         native: anonymous
-        access: trusted_proxies oidc_issuers
+        access: trusted_proxies oidc_issuers anonymous_from_network
         monitoring: anonymous
-        volumes: anonymous
+        volumes: anonymous waits_for_origin
         volumes.chap[]: user secret target_secret
         log: followers follower_lag_s
     """,
@@ -149,6 +149,11 @@ def test_every_setting_is_either_agreed_or_has_a_reason_to_differ() -> None:
     [
         ("a", {}, False, False),
         ("a", {"n2": False}, False, True),
+        ("aa", {}, False, False),
+        ("aa", {"n2": False}, False, True),
+        ("ab", {"n2": False}, False, False),
+        ("ab", {"n2": False, "n3": False}, False, True),
+        ("ab", {"n2": True}, False, True),
         ("Aa", {}, False, True),
         ("Aa", {}, True, False),
         ("Aa", {"n2": False}, True, True),
@@ -167,9 +172,22 @@ def test_a_node_serves_only_with_values_that_the_cluster_has(
     """`starts` has the value at each start of one of three nodes, in upper case if it was confirmed."""
     for value in starts:
         record = SettingsRecord({tmp_path: RealDisk()}, {"key": value.lower()})
+        record.present()
         if value.isupper():
             record.confirm()
     assert record.may_serve(("n2", "n3"), agreeing, is_disputed) == serves
+
+
+def test_a_new_node_does_not_count_in_the_majorities_for_two_values_of_a_setting(tmp_path: Path) -> None:
+    def start(node: str, region: str) -> SettingsRecord:
+        record = SettingsRecord({tmp_path / node: RealDisk()}, {"s3.region": region})
+        record.present()
+        return record
+
+    start("n2", "east")
+    assert start("n1", "east").may_serve(("n2", "n3"), agreeing={"n2": False}, is_disputed=False)
+    assert not start("n2", "west").may_serve(("n1", "n3"), agreeing={"n3": False}, is_disputed=True)
+    assert not has_confirmed_settings(tmp_path / "n2", RealDisk())
 
 
 def test_a_removed_setting_in_the_record_of_an_earlier_release_is_no_change(tmp_path: Path) -> None:
@@ -272,4 +290,5 @@ def test_a_cluster_grows_only_once_its_log_is_shared(tmp_path: Path) -> None:
             )
             nodes.start()
             assert contents(nodes.client()) == {"k": b"kept"}
+            nodes.list_added("n2")
             assert nodes.amberio(*add).code == 0

@@ -33,7 +33,7 @@ async def exclude(nodes: Nodes, node: str, cluster_id: str) -> None:
 
     If the node itself dials one of them meanwhile, that closes this connection, and the caller must try again.
     """
-    identity = NodeIdentity(node, 1, cluster_id, agreed_values(load(nodes.config(node), {})))
+    identity = NodeIdentity(node, 1, cluster_id.partition("-")[0], agreed_values(load(nodes.config(node), {})))
     for other in nodes.names:
         if other == node:
             continue

@@ -152,6 +152,7 @@ def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
         nodes.put("n1", "forgotten", b"")
         nodes.delete("n1", "forgotten")
         wait_until(lambda: nodes.get("n1", "forgotten").status == 404)
+        nodes.list_added("n2", "n3")
         for node in ("n2", "n3"):
             nodes.json("members", "add", node, "--address", nodes.address(node))
         nodes.json("members", "factor", 3)

@@ -8,6 +8,7 @@ import json
 import os
 import random
 import secrets
+import shlex
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -56,6 +57,13 @@ def nodes_of(file: str) -> dict[str, Settings]:
     return found
 
 
+def exported_secrets(directory: Path) -> dict[str, str]:
+    """Return the variables that secrets.sh exports to a shell in this directory."""
+    script = f". {shlex.quote(str(ROOT))}/examples/deploy/compose/secrets.sh && env"
+    lines = subprocess.check_output(["sh", "-c", script], cwd=directory, env={"PATH": os.environ["PATH"]}, text=True)
+    return dict(line.split("=", 1) for line in lines.splitlines() if line.startswith(("AMBERIO_", "ARCHIVE_")))
+
+
 def with_stand_in(service: Any) -> Any:
     """Return the service with a local substitute for its image and entry point, or None for Grafana."""
     match service["image"].partition(":")[0]:
@@ -82,6 +90,7 @@ class Project:
 
     def __init__(self, file: str, scratch: Path) -> None:
         tree, self.urls = written(ROOT / file), {}
+        self._secrets = exported_secrets(scratch)
         tree["services"] = {name: own for name, each in tree["services"].items() if (own := with_stand_in(each))}
         for name, service in tree["services"].items():
             if "ports" in service:
@@ -96,7 +105,7 @@ class Project:
         ]
 
     def compose(self, *arguments: str) -> str:
-        environment = os.environ | {"COMPOSE_HTTP_TIMEOUT": f"{TIMEOUT_S:.0f}"}
+        environment = os.environ | self._secrets | {"COMPOSE_HTTP_TIMEOUT": f"{TIMEOUT_S:.0f}"}
         done = subprocess.run(
             [*self._command, *arguments], capture_output=True, text=True, env=environment, timeout=2 * TIMEOUT_S
         )
@@ -105,8 +114,9 @@ class Project:
 
     def ask(self, service: str, method: str, target: str, body: bytes | None = None) -> bytes | None:
         """Send a request to a service, and return the response's body, or None if the request fails."""
+        url, headers = self.urls[service] + target, {"authorization": f"Bearer {self._secrets['AMBERIO_ROOT_TOKEN']}"}
         try:
-            reply = urllib3.request(method, self.urls[service] + target, body=body, retries=False, timeout=60)
+            reply = urllib3.request(method, url, body=body, headers=headers, retries=False, timeout=60)
         except urllib3.exceptions.HTTPError:
             return None
         return reply.data if reply.status < 300 else None
@@ -135,11 +145,10 @@ def started(file: str, scratch: Path) -> Iterator[Project]:
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_the_files_that_a_composition_mounts_are_right_and_its_ports_are_local(file: str) -> None:
+def test_the_files_that_a_composition_mounts_are_right(file: str) -> None:
     assert nodes_of(file)
     for name, service in written(ROOT / file)["services"].items():
         assert all(source.exists() for source in mounts(file, service).values())
-        assert all(port.startswith("127.0.0.1:") for port in service.get("ports", ())), "nothing asks for a key"
         if settings := nodes_of(file).get(name):
             assert str(settings.node(name).advertise_addr) == f"{name}:8080"
             stop_s = settings.limits.lame_duck_s + settings.limits.drain_s
@@ -163,6 +172,7 @@ def test_a_composition_serves_and_keeps_its_data(file: str, tmp_path: Path) -> N
     with started(file, tmp_path) as project:
         for node in nodes:
             project.until(node, "GET", "/_ready")
+            assert urllib3.request("PUT", f"{project.urls[node]}/open", timeout=60).status == 403
         for target, body in bodies.items():
             project.until(nodes[0], "PUT", target, body)
         assert_kept()

@@ -3,7 +3,6 @@
 import asyncio
 import runpy
 import shlex
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -81,14 +80,6 @@ def test_a_ci_job_fails_on_a_bug_that_only_the_own_spec_notices(tmp_path: Path) 
         run_job(f"tracegen app {APPS / 'commit-log'} --set bug=stale-parent --schedules 8 --faults hold", tmp_path) == 1
     )
     assert read_verdict(tmp_path / "commit-log/verdict.json").refused_by == ("protocol",)
-
-
-@pytest.mark.deep
-def test_a_ci_job_has_no_verdict_if_an_outdated_tlc_checks_a_users_spec(tmp_path: Path) -> None:
-    mine = shutil.copytree(APPS / "commit-log", tmp_path / "mine")
-    assert run_job(f"tracegen app {mine} --minutes 0 --faults hold", tmp_path / "reports") == 2
-    [verdict] = map(read_verdict, tmp_path.glob("reports/*/verdict.json"))
-    assert verdict.status == "accepted" and verdict.scope.provisional
 
 
 @pytest.mark.deep

@@ -35,7 +35,7 @@ PIP = "-m pip install --quiet --no-index --no-build-isolation --disable-pip-vers
 TOOLCHAINS = {  # what it needs, how its driver is built, and how that is run
     "python": ((), [sys.executable, *PIP.split()], [sys.executable, "-BES", "driver.py"]),  # -S: no other package
     "go": (("go=golang-go",), ["go", "build", "driver.go"], ["./driver"]),
-    "rust": (("rustc",), ["rustc", "--edition=2021", "driver.rs"], ["./driver"]),
+    "rust": (("rustc",), ["rustc", "--edition=2024", "driver.rs"], ["./driver"]),
     "java": (
         ("javac=default-jdk-headless",),
         ["javac", "-J-XX:TieredStopAtLevel=1", "--release", "11", "-d", ".", "Driver.java", "java/AmberioTrace.java"],

@@ -1,13 +1,9 @@
 """The right behaviour for the checker's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
 
-import string
-from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
 
-from checker.history import Anomaly, Model, Operation, check_history
-from checker.tests.history.test_command import of_keys
 from checker.verify import Options, verify
 from integration.traces.forgeries import CLUSTER
 from integration.traces.healing_traces import LOST, HealingBuilder
@@ -17,24 +13,6 @@ from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
 from tracegen.amberio.cluster.scripting import expect
 
 pytestmark = pytest.mark.gate
-
-
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="A check with a deadline works on a copy of the model and the history"
-)
-def test_a_deadline_keeps_what_was_assigned_to_another_module_than_the_models(monkeypatch: pytest.MonkeyPatch) -> None:
-    class WithoutDigits(Model):
-        def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
-            if operations[0].key in list(string.digits):
-                yield Anomaly("digit", "", tuple(operations))
-
-    monkeypatch.setattr(string, "digits", string.hexdigits)
-    expect(
-        "the verdict without a deadline",
-        check_history(WithoutDigits(), of_keys("a"), deadline_s=None).status,
-        "refused",
-    )
-    assert check_history(WithoutDigits(), of_keys("a"), deadline_s=60).status != "accepted"
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="Continuous verification can raise a false alarm")

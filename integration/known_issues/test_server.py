@@ -6,9 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.base.environment import RealDisk
 from impl.base.errors import InternalError
-from impl.node.startup.settings_record import SettingsRecord
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.procedures.operator import Operator
 from tracegen.amberio.cluster.scripting import expect
@@ -71,14 +69,3 @@ def test_a_disk_can_be_added_beside_a_full_disk_without_a_reserve(tmp_path: Path
         return len((await site.operator.call("admin:GetNode", node="n1"))["disks"])
 
     assert simulated(script, tmp_path, TWO_DISKS) == 2
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A new cluster can confirm two sets of settings")
-def test_a_new_node_does_not_count_in_the_majorities_for_two_values_of_a_setting(tmp_path: Path) -> None:
-    def start(node: str, region: str) -> SettingsRecord:
-        return SettingsRecord({tmp_path / node: RealDisk()}, {"s3.region": region})
-
-    start("n2", "east")
-    serves_east = start("n1", "east").may_serve(("n2", "n3"), agreeing={"n2": False}, is_disputed=False)
-    serves_west = start("n2", "west").may_serve(("n1", "n3"), agreeing={"n3": False}, is_disputed=True)
-    assert not (serves_east and serves_west)

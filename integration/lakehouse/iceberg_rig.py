@@ -55,6 +55,13 @@ class Lake(Iam):
         self.node.heads.pop(f"/b/{name}", None)
         await write_bucket(self.node, Bucket(name, 0, OWNER.name, "", creation_id=creation_id), creation_id)
 
+    async def configure(self, **documents: object) -> None:
+        """Replace some fields of the warehouse bucket's `Documents`."""
+        buckets = self.services.buckets
+        await buckets.change(
+            await buckets.require("lake"), lambda found: found.with_documents(**documents), buckets.random.token()
+        )
+
     async def ask(self, line: str, body: object = None, who: Identity = OWNER, /, **headers: str) -> Reply:
         """Send a request to the catalog as the identity `who`, and return the reply, whatever its status.
 

@@ -35,7 +35,7 @@ async def put_policy(lake: Lake, level: str, *statements: Statement) -> None:
 async def reach(lake: Lake, loaded: Any, location: str) -> list[str]:
     """Return which of "Get", "Put" and "Delete" the credentials vended in `loaded` allow on an object."""
     config = loaded["config"]
-    session = await lake.directory.credential(config["s3.access-key-id"], config["s3.session-token"])
+    session = await lake.services.verifier.credential(config["s3.access-key-id"], config["s3.session-token"])
     may = (await lake.catalog.open("lake", session.identity, PROPERTIES)).authorizer.may
     return [verb for verb in ("Get", "Put", "Delete") if may(f"s3:{verb}Object", location.removeprefix("s3://lake/"))]
 
@@ -101,6 +101,17 @@ async def test_a_policy_that_cannot_be_read_is_refused_and_once_stored_denies(la
     assert await lake.status(f"GET {T}", {}, BOB) == 403
     await lake.ok("PUT namespaces/db/policy", {"policy": None})
     await lake.ok(f"GET {T}", {}, BOB)
+
+
+@with_lake
+async def test_a_repeated_key_in_a_policy_or_a_name_that_is_not_utf_8_is_refused(lake: Lake) -> None:
+    policy = document(deny("iceberg:*", **TO_BOB))
+    assert await lake.status(f"PUT {T}/policy", f'{{"policy": {policy}}}'.encode()) == 204
+    repeated = policy.replace('"Deny"', '"Deny", "Effect": "Allow"')
+    for body in ({"policy": repeated}, f'{{"policy": {repeated}}}'.encode()):
+        assert await lake.status(f"PUT {T}/policy", body) == 400
+    for path in ("namespaces/%E4", "namespaces/db/tables/%E4"):
+        assert await lake.status(f"GET {path}") == 400
 
 
 @with_lake
@@ -221,3 +232,42 @@ async def test_a_header_that_the_catalog_ignores_satisfies_no_condition(lake: La
     only_creates = allow("s3:PutObject", Condition={"Null": {"s3:if-none-match": False}})
     user = await lake.user("ann", allow("s3:GetObject"), only_creates)
     assert await lake.status(f"POST {T}", setting(a="b"), user, if_none_match="*") == 403
+
+
+@pytest.mark.parametrize(
+    ("level", "more", "refused"),
+    [
+        ("namespaces/db", {}, {"other.t"}),
+        ("catalog", {"Resource": "arn:aws:iceberg:::lake/*/t"}, {"db.u"}),
+        ("catalog", {"Condition": {"StringEquals": {"aws:ResourceTag/class": "secret"}}}, {"other.t"}),
+        ("catalog", {}, set()),
+        ("namespaces/db", {"Resource": "arn:aws:iceberg:::lake/db/unrelated"}, set()),
+        (T, {}, set()),
+    ],
+    ids=["inherited", "by name", "by tag", "everywhere", "unrelated", "its own"],
+)
+def test_a_rename_ends_a_denial_only_for_a_caller_who_may_remove_it(
+    level: str, more: Statement, refused: set[str]
+) -> None:
+    @with_lake
+    async def run(lake: Lake) -> None:
+        ann = await lake.user("ann", allow("iceberg:*Table"))
+        await lake.ok("POST namespaces", {"namespace": ["other"]})
+        await lake.ok("PUT namespaces/db/tags", {"tags": {"class": "secret"}})
+        await put_policy(lake, level, deny("iceberg:LoadTable") | TO_BOB | more)
+        for name, target in (("db.u", named("u")), ("other.t", named("t", "other"))):
+            there = {"source": named("t"), "destination": target}
+            assert await lake.status("POST tables/rename", there, ann) == (403 if name in refused else 204), name
+            if name in refused:
+                await lake.ok("POST tables/rename", there)
+            await lake.ok("POST tables/rename", {"source": target, "destination": named("t")})
+
+    run()
+
+
+@with_lake
+async def test_a_rename_does_not_free_its_caller_from_a_denial_in_iam(lake: Lake) -> None:
+    ann = await lake.user("ann", allow("iceberg:*"), deny("iceberg:DropTable", "arn:aws:iceberg:::lake/db/*"))
+    await lake.ok("POST namespaces", {"namespace": ["other"]})
+    for target, status in ((named("t", "other"), 403), (named("u"), 204)):
+        assert await lake.status("POST tables/rename", {"source": named("t"), "destination": target}, ann) == status

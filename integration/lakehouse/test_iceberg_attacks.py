@@ -102,12 +102,6 @@ async def test_a_file_that_is_denied_to_the_caller_is_not_signed_for_a_copy_or_a
 
 
 @with_lake
-async def test_a_filter_for_a_group_is_refused_as_it_would_hide_nothing(lake: Lake) -> None:
-    for name, status in (("user/group/ann", 200), ("group/analysts", 400)):
-        assert await lake.status(f"POST {T}/data-filters", {"principals": [arn(name)], "row-filter": "n = 1"}) == status
-
-
-@with_lake
 async def test_a_table_whose_files_others_may_use_is_not_purged(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**{"gc.enabled": "false"}))
     assert [await lake.status(line) for line in (f"DELETE {T}{PURGE}", f"GET {T}", f"DELETE {T}")] == [400, 200, 204]
@@ -242,3 +236,29 @@ async def test_an_earlier_filtered_copy_is_signed_for_as_long_as_the_filters_are
     assert await lake.status(f"POST {T}/sign", asked, ann) == 200
     await lake.ok(f"POST {T}/data-filters", {"principals": [arn("user/ann")], "row-filter": "n > 2"})
     assert await lake.status(f"POST {T}/sign", asked, ann) == 403
+
+
+CLIENT_SETTINGS = ("s3.endpoint", "s3.signer.uri", "uri", "py-io-impl", "write.py-location-provider.impl")
+
+
+@with_lake
+async def test_a_property_that_would_configure_clients_is_refused(lake: Lake) -> None:
+    for name in CLIENT_SETTINGS:
+        assert await lake.status(f"POST {T}", setting(**{name: "x"})) == 400, name
+        assert await lake.status(f"POST {TABLES}", new("u", properties={name: "x"})) == 400, name
+    await lake.ok(f"POST {T}", setting(uris="s3.endpoint"))
+
+
+@with_lake
+async def test_no_response_has_a_client_setting_that_was_written_into_the_metadata_file(lake: Lake) -> None:
+    loaded = await lake.ok(f"GET {T}")
+    location = loaded["metadata-location"]
+    for name in (*CLIENT_SETTINGS, "\\u0075ri"):
+        content = json.dumps(loaded["metadata"] | {"properties": {"NAME": "x", "team": "a"}}).replace("NAME", name)
+        content = content.replace('"properties"', '"properties": {}, "\\u0070roperties"')
+        await lake.put(location[5:], content.encode())
+        for line in (f"GET {T}", f"GET {T}?snapshots=refs", f"POST {T}"):
+            assert (await lake.ok(line))["metadata"]["properties"] == {"team": "a"}, (name, line)
+    registered = await lake.ok("POST namespaces/db/register", {"name": "u", "metadata-location": location})
+    assert registered["metadata"]["properties"] == {"team": "a"}
+    assert (await lake.ok(f"POST {T}", setting(n="1")))["metadata"]["properties"] == {"team": "a", "n": "1"}

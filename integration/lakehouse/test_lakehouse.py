@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -110,6 +111,43 @@ def test_a_filtered_reader_gets_a_copy_and_no_way_to_the_tables_own_files(lake: 
     assert lake.do("catalog warehouses simulate lake.db bob UpdateTable --table orders")["decision"] == "allowed"
 
 
+def test_a_reader_loses_the_files_of_a_loaded_table_together_with_its_role(lake: Lake) -> None:
+    assert lake.job("revoke") == {"vended": [True, False], "signed": [True, False]}
+
+
+@pytest.mark.deep
+def test_http_workers_accept_and_end_lent_credentials_as_the_node_does(tmp_path: Path) -> None:
+    with running(lake := Lake(tmp_path, 1, preset=presets.CLOSED.plus(limits={"http_workers": 2}))):
+        wait_until(lambda: lake.total("http_workers") == 2)
+        lake.request("PUT /lake", by="alice")
+        lake.do("catalog namespaces create lake.db")
+        lake.do("catalog warehouses storage-key lake")
+        assert lake.job("revoke") == {"vended": [True, False], "signed": [True, False]}
+
+
+def test_a_purge_spares_a_file_that_pyiceberg_has_added_to_another_table(lake: Lake) -> None:
+    assert lake.job("purge_source") == [1, 2]
+
+
+def test_files_with_a_column_that_pyiceberg_or_deltalake_has_dropped_are_not_shared(lake: Lake) -> None:
+    lake.job("drop_emails")
+    lake.do("sharing shares create narrow")
+    lake.do("sharing shares add narrow db.iceberg lake.db.narrow")
+    lake.do("sharing shares add narrow db.delta s3://lake/narrow --history")
+    profile = lake.do("sharing recipients create curious --share narrow")
+    assert [query(profile, "iceberg", "narrow"), query(profile, "delta", "narrow", version=0)] == [400, 400]
+    assert len(query(profile, "delta", "narrow")) == 1
+
+
+@pytest.mark.deep
+def test_the_official_client_reads_a_timestamp_without_a_zone_as_it_was_written(lake: Lake) -> None:
+    lake.job("write_local_time", time_of_day="2026-03-01T09:30:00")
+    lake.do("sharing shares create local")
+    lake.do("sharing shares add local db.local lake.db.local")
+    profile = lake.do("sharing recipients create punctual --share local")
+    assert engine("lakehouse.receive_local_time", "lakehouse", profile=profile) == ["2026-03-01T09:30:00"]
+
+
 def test_a_signature_for_one_table_does_not_copy_from_another(lake: Lake) -> None:
     own, other = (lake.table(name)["metadata-location"][4:] for name in ("renamed", "orders"))
     for source, status in ((own, 200), (other, 403)):
@@ -120,8 +158,9 @@ def test_a_signature_for_one_table_does_not_copy_from_another(lake: Lake) -> Non
 
 
 def test_maintenance_leaves_the_same_rows_in_one_file_for_each_partition(lake: Lake) -> None:
-    hostile = {"action": "set-properties", "updates": {"write.py-location-provider.impl": "os.abort"}}
-    assert lake.request(f"POST {TABLES}/small", json.dumps({"updates": [hostile]}).encode()).status == 200
+    loaded = lake.table("small")
+    hostile = json.dumps(loaded["metadata"] | {"properties": {"write.py-location-provider.impl": "os.abort"}})
+    assert lake.request(f"PUT {loaded['metadata-location'][4:]}", hostile.encode()).status == 200
     done = lake.do("catalog tables maintain lake.db.small --compact 1M --expire 0s --orphans 1h")
     assert [done[each] for each in ("compacted-files", "expired-snapshots", "removed-orphans", "rows")] == [5, 4, 0, 5]
     lake.do("catalog tables maintain lake.db.small --orphans 0s")

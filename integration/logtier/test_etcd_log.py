@@ -62,12 +62,13 @@ async def opened(etcd: EtcdSettings, timeout_s: float = 60, **more: Any) -> Asyn
 
 @contextlib.asynccontextmanager
 async def meddling(
-    etcd: EtcdSettings, marker: bytes, meddle: Callable[[Forward], Awaitable[object]]
+    etcd: EtcdSettings, marker: bytes, meddle: Callable[[Forward], Awaitable[object]], then_stops: bool = False
 ) -> AsyncIterator[str]:
     """Run a proxy for an etcd member, and yield its URL.
 
     If a request's body contains `marker`, the proxy calls `meddle` with a function that forwards the request, and then
-    drops the connection without a response. Other requests pass through.
+    drops the connection without a response. Other requests pass through. If `then_stops` is true, the proxy refuses
+    all connections afterwards.
     """
 
     async def handle(request: web.Request) -> web.Response:
@@ -80,6 +81,8 @@ async def meddling(
         if marker not in body:
             return web.Response(body=await forward())
         await meddle(forward)
+        if then_stops:
+            await site.stop()
         assert request.transport is not None
         request.transport.abort()
         return web.Response()
@@ -87,8 +90,9 @@ async def meddling(
     application, (port,) = web.Application(client_max_size=4 * MIB), free_ports(1)
     application.router.add_post("/{target:.*}", handle)
     await (runner := web.AppRunner(application, shutdown_timeout=0.1)).setup()
+    site = web.TCPSite(runner, "127.0.0.1", port)
     try:
-        await web.TCPSite(runner, "127.0.0.1", port).start()
+        await site.start()
         yield f"http://127.0.0.1:{port}"
     finally:
         await runner.cleanup()
@@ -202,9 +206,9 @@ def test_an_append_that_cannot_be_traced_has_an_unknown_outcome(etcd: EtcdSettin
             await forward()
             await trim_all(rival)
 
-        async with opened(etcd) as rival, meddling(etcd, COMMIT, meddle) as member:
-            endpoints, timeout_s = ((member,), 3) if then == "no member answers" else ((member, *etcd.endpoints), 60)
-            async with opened(etcd, timeout_s, endpoints=endpoints) as log:
+        async with opened(etcd) as rival, meddling(etcd, COMMIT, meddle, then_stops=True) as member:
+            endpoints = (member,) if then == "no member answers" else (member, *etcd.endpoints)
+            async with opened(etcd, endpoints=endpoints) as log:
                 with pytest.raises(OutcomeUnknown):
                     await log.append(blind(1), BYTES_MAX)
             assert (await rival.fetch(0, 0)).marks.last == 1
@@ -240,6 +244,7 @@ def test_requests_and_watches_fail_over_from_a_silent_etcd_member(etcd: EtcdSett
         ):
             await log.wait(0, 0.01)
             assert (await log.fetch(0, 0)).marks.last == 0
+            log._client._timeout_s = 60  # or one slow read would send the client back to the silent member
             for seq in (1, 2):
                 waiting = asyncio.create_task(log.wait(seq - 1, 600))
                 await writer.append(blind(seq), BYTES_MAX)
@@ -323,7 +328,7 @@ def test_a_password_is_checked_and_an_expired_token_is_renewed(tmp_path: Path) -
 
 def test_the_log_connects_by_tls_with_a_client_certificate(tmp_path: Path) -> None:
     async def append(etcd: EtcdSettings) -> list[int]:
-        async with opened(etcd, 3 if etcd != trusted else 60) as log:
+        async with opened(etcd, 60 if etcd.certificate_file else 3) as log:  # a rejected client retries to the end
             return await log.append(blind(1), BYTES_MAX)
 
     with etcd_server(tmp_path, tls=certificate(tmp_path, "etcd")) as trusted:

@@ -124,6 +124,7 @@ def test_the_past_needs_the_right_to_read_versions_and_ends_with_its_bucket(node
     alice = node.client(account="alice")
     alice.create_bucket(Bucket="other")
     policy = '{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "%s"}]}'
+    alice.delete_public_access_block(Bucket="other")
     alice.put_bucket_policy(Bucket="other", Policy=policy % "arn:aws:s3:::other/*")
     then = seq_of(alice.put_object(Bucket="other", Key="secret", Body=b"withdrawn"))
     assert node.client(account="bob").get_object(Bucket="other", Key="secret")["Body"].read() == b"withdrawn"

@@ -2,16 +2,17 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from impl.base.environment import RealClock
 from impl.components.logtier.errors import LogUnavailable
-from impl.components.logtier.hot.files import RealFiles
+from impl.components.logtier.hot.files import Corrupt, RealFiles
 from impl.components.logtier.log.etcd import EtcdLog
-from impl.components.logtier.log.file import FileLog
+from impl.components.logtier.log.file import FileLog, LogContents
 from impl.components.logtier.log.interface import (
     BLIND,
     CONFLICT,
@@ -24,8 +25,10 @@ from impl.components.logtier.log.interface import (
 from impl.components.logtier.log.redis import RedisLog
 from impl.components.logtier.settings import LogEtcdSettings
 from integration.support.registries import etcd_server, redis_server
+from tracegen.amberio.cluster.sim.memory_files import MemoryFiles
 
 BYTES_MAX = 10**6
+SEGMENT, END = f"wal-{0:020}.log", "synced-end"
 Scenario = Callable[[OrderedLog], Awaitable[None]]
 every_backend = pytest.mark.parametrize(
     "backend", ["file", *(pytest.param(name, marks=pytest.mark.gate) for name in ("etcd", "redis"))]
@@ -155,38 +158,90 @@ def test_only_an_empty_log_can_be_seeded(backend: str, tmp_path: Path) -> None:
     play(backend, tmp_path, seed, use)
 
 
+def files_of_a_log(entries: int) -> dict[str, bytes]:
+    """Return the files, by name, of a `file` log that has acknowledged this many appends, four to a segment."""
+    files = MemoryFiles()
+    log = LogContents(files, 100)
+    for token in range(entries):
+        log.append(blind(token), BYTES_MAX)
+    return stored_in(files)
+
+
+def stored_in(files: MemoryFiles) -> dict[str, bytes]:
+    return {name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}
+
+
+def damaged(content: bytes) -> Iterator[bytes]:
+    """Yield the content with a bit flipped at each offset, with zeros from each offset on, and cut at each offset."""
+    for at in range(len(content)):
+        yield content[:at] + bytes([content[at] ^ 2]) + content[at + 1 :]
+        yield content[:at].ljust(len(content), b"\0")
+        yield content[:at]
+
+
+@pytest.mark.parametrize("entries", [1, 4, 5])
+def test_a_file_log_with_a_damaged_or_missing_file_has_all_its_entries_or_is_refused_unchanged(entries: int) -> None:
+    intact = files_of_a_log(entries)
+    for name, content in intact.items():
+        others = {other: intact[other] for other in intact if other != name}
+        for left in (others, *(others | {name: each} for each in damaged(content))):
+            files = MemoryFiles(left)
+            try:
+                found = LogContents(files, 100).fetch(0, BYTES_MAX).entries
+            except Corrupt:
+                assert stored_in(files) == left and name != END
+            else:
+                assert found == [(each.token, each.payload) for each in blind(*range(entries))]
+
+
+def test_a_bad_last_record_is_refused_if_the_record_of_the_end_is_bad_too() -> None:
+    with pytest.raises(Corrupt):
+        LogContents(MemoryFiles({name: content[:-1] for name, content in files_of_a_log(2).items()}), 100)
+
+
+def test_a_file_log_drops_a_torn_record_that_it_has_not_acknowledged() -> None:
+    torn = files_of_a_log(2) | {SEGMENT: files_of_a_log(3)[SEGMENT][:-1]}
+    assert LogContents(MemoryFiles(torn), 100).marks.last == 2
+
+
+@pytest.mark.parametrize(("torn_bytes", "last"), [(0, 3), (1, 2)])
+def test_a_file_log_of_an_earlier_release_opens_and_is_protected_from_then_on(torn_bytes: int, last: int) -> None:
+    segment = files_of_a_log(3)[SEGMENT]
+    files = MemoryFiles({SEGMENT: segment[: len(segment) - torn_bytes]})
+    with patch("impl.components.logtier.hot.wal.log") as logger:
+        assert LogContents(files, 100).marks.last == last
+    assert logger.warning.call_count == torn_bytes
+    files.truncate(SEGMENT, files.size_bytes(SEGMENT) - 1)
+    with pytest.raises(Corrupt):
+        LogContents(files, 100)
+
+
 @pytest.mark.parametrize(
     ("offset", "damage"),
     [(20, b"?"), (8, b"\1"), (11, b"\x7f"), (8, bytes(20))],
     ids=["body", "short", "long", "zeros"],
 )
-def test_corruption_in_the_middle_of_a_file_log_is_not_taken_for_its_end(
+def test_corruption_in_the_middle_of_an_earlier_releases_file_log_is_not_taken_for_its_end(
     tmp_path: Path, offset: int, damage: bytes
 ) -> None:
-    async def write(log: OrderedLog) -> None:
-        await log.append(blind(1), BYTES_MAX)
-        await log.append(blind(2), BYTES_MAX)
-
     async def read(log: OrderedLog) -> None:
         with pytest.raises(LogUnavailable, match="bad record"):
             await log.fetch(0, BYTES_MAX)
 
-    play("file", tmp_path, write)
-    (file,) = tmp_path.iterdir()
-    corrupt = bytearray(file.read_bytes())
+    corrupt = bytearray(files_of_a_log(2)[SEGMENT])
     corrupt[offset : offset + len(damage)] = damage
-    file.write_bytes(corrupt)
+    (file := tmp_path / SEGMENT).write_bytes(corrupt)
     play("file", tmp_path, read)
     assert file.read_bytes() == corrupt
 
 
-def test_a_file_that_is_deleted_under_the_log_is_reported(tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", [SEGMENT, END])
+def test_a_file_that_is_deleted_under_the_log_is_reported(tmp_path: Path, name: str) -> None:
     async def scenario(log: OrderedLog) -> None:
         await log.append(blind(1), BYTES_MAX)
         assert await log.missing_files() == []
-        (file,) = await asyncio.to_thread(lambda: list(tmp_path.iterdir()))
-        file.unlink()
-        assert await log.missing_files() == [file.name]
+        (tmp_path / name).unlink()
+        assert await log.missing_files() == [name]
 
     play("file", tmp_path, scenario)
 

@@ -72,9 +72,10 @@ def test_shipping_on_demand_repairs_an_object_that_a_late_request_replaces_befor
         await site.client.must(201, "PUT", "k", b"A")
         await until("A is shipped", site.archived)
         site.origin.route("n1").faults = RouteFaults(late=1.0, late_s=20.0)
-        await site.client.must(201, "PUT", "k", b"B")
+        unanswered = asyncio.ensure_future(site.client.ask("PUT", "k", b"B"))
         await until("B is on its way", lambda: site.origin.late)
         await site.cluster.kill("n1")
+        await asyncio.gather(unanswered, return_exceptions=True)
         site.origin.route("n1").faults = RouteFaults()
         await site.operator.launch("n1")
         await site.client.must(201, "PUT", "k", b"A")
@@ -85,7 +86,7 @@ def test_shipping_on_demand_repairs_an_object_that_a_late_request_replaces_befor
         await site.operator.call("admin:ShipToOrigin", path="k")
         return found
 
-    assert simulated(script, tmp_path, ONE, WRITE_BACK) == [b"B", b"A"]
+    assert simulated(script, tmp_path, ONE, replace(WRITE_BACK, mode="write_through")) == [b"B", b"A"]
 
 
 def test_shipping_on_demand_reports_a_copy_that_stays_damaged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -173,6 +173,20 @@ async def test_an_unchanged_prefix_costs_one_list_in_each_interval_and_a_new_obj
     await edge.check_outage()
 
 
+@on(ONE)
+async def test_small_objects_cost_one_request_each_and_share_even_a_closed_window(edge: Edge) -> None:
+    edge.put_at_origin(4 * KIB, *(f"small/{number}" for number in range(40)))
+    await edge.admin("InvalidateCache")
+    await edge.site.operator.reconfigure({"advanced": {"job_page_rows": 64}})
+    origin = edge.site.origin
+    origin.requests.clear()
+    origin.in_flight_most = 0
+    await edge.pin(prefix="small")
+    expect("the objects", (await edge.settled())["objects"], 40)
+    expect("the requests for objects", (origin.requests["get_object"], origin.requests["head_object"]), (40, 0))
+    expect(f"whether {origin.in_flight_most} requests are many", origin.in_flight_most >= 8, True)
+
+
 @on(ClusterShape(2, 1, 1, slots=4))
 async def test_every_node_releases_replaced_and_deleted_bodies(edge: Edge) -> None:
     await edge.pin()

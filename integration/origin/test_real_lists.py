@@ -41,7 +41,8 @@ def store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+def nodes(store: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    """A node that ends before the store does, because its checkpoint is there."""
     with running(Nodes(tmp_path_factory.mktemp("site"), 1, preset=RECOVERABLE)) as started:
         yield started
 

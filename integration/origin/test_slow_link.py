@@ -45,15 +45,15 @@ def test_three_nodes_ship_a_backlog_at_nine_tenths_of_the_links_rate(tmp_path: P
     assert 0.9 <= 20 * OBJECT_BYTES / RATE / simulated(script, tmp_path, THREE, USUAL) <= 1.1
 
 
-def test_objects_that_are_deleted_while_they_wait_for_the_link_are_not_sent(tmp_path: Path) -> None:
+def test_versions_that_are_overwritten_while_they_wait_for_the_link_are_not_sent(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
+        site.origin.hold([ExistingObject(f"edge/{number}", b"old", "a/b") for number in range(8)])
         await attach(site, "write_back")
         for number in range(8):
             await site.client.must(200, "PUT", f"/edge/{number}", site.rng.randbytes(OBJECT_BYTES))
         await asyncio.sleep(2)
         for number in range(8):
-            await site.client.must(204, "DELETE", f"/edge/{number}")
-        await site.client.must(200, "PUT", "/edge/kept", site.rng.randbytes(OBJECT_BYTES))
+            await site.client.must(200, "PUT", f"/edge/{number}", b"small")
         return await time_to_ship(site)
 
     assert simulated(script, tmp_path, ONE, USUAL) < 4 * OBJECT_BYTES / RATE

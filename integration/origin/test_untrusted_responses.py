@@ -172,13 +172,10 @@ def test_a_block_of_a_log_tier_is_not_decompressed_beyond_its_limit(monkeypatch:
 
 def test_a_repeated_element_is_an_error_of_the_origin() -> None:
     tags = b"<TagSet><Tag><Key>a</Key><Key>b</Key><Value/></Tag></TagSet>"
-    rule = b"<Rule><Expiration><Days>1</Days><Days>2</Days></Expiration></Rule>"
-    store = Store(lambda _: Response(200, {}, b"<a>%b%b</a>" % (tags, rule)))
+    store = Store(lambda _: Response(200, {}, b"<a>%b</a>" % tags))
     backend = S3Bucket(store.client.origin, partial(asyncio.sleep, 0, store.client))
     with pytest.raises(OriginUnavailable):
         store.run(backend.get_tags("k"))
-    with pytest.raises(OriginUnavailable):
-        store.run(backend.get_noncurrent_rules())
 
 
 EXPANDING = {

@@ -72,3 +72,22 @@ def test_only_background_tasks_which_survive_errors_run_for_ever() -> None:
 def test_every_metric_is_a_row_of_the_table() -> None:
     declaring = [file for file in sources("impl") if "metrics_core" in file.read_text(encoding="utf-8")]
     assert declaring == [ROOT / "impl/base/metrics.py"]
+
+
+LOSSY_DECODING = re.compile(r"""(errors=|["'](utf|latin|ascii)[\w-]*["'], )["'](replace|ignore)["']""")
+CUT_AT_A_BYTE = re.compile(r"""\.encode\(\)\[:[^]]*]\.decode\(errors="ignore"\)""")
+OWN_DECODING = re.compile(r"webencodings|yaml\.\w*load|toml(lib)?\.(loads?|decode)\(.*read_(text|bytes)\(")
+READERS = ("checker/text.py", "impl/base/text.py", "impl/config/yaml_reader.py")
+
+
+def test_no_character_is_replaced_and_only_the_readers_parse_yaml_and_toml_files() -> None:
+    """Decode input strictly. Use `backslashreplace` for bytes that are only shown."""
+    found = [
+        f"{name}:{number}"
+        for package in PACKAGES
+        for file in sources(package)
+        if (name := file.relative_to(ROOT).as_posix()) not in READERS
+        for number, line in enumerate(file.read_text(encoding="utf-8").split("\n"), 1)
+        if LOSSY_DECODING.search(CUT_AT_A_BYTE.sub("", line)) or OWN_DECODING.search(line)
+    ]
+    assert found == []

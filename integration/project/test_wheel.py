@@ -93,6 +93,7 @@ def test_the_wheel_has_every_file_of_the_packages_and_no_test(wheel: Path) -> No
     packages |= {"spec": "amberio_spec", "examples": "amberio_examples"}
     paths = (name.parts for name in tracked() if "tests" not in name.parts)
     expected = {"/".join((packages[top], *rest)) for top, *rest in paths if top in packages}
+    expected.add("pytest_amberio/__init__.py")
     with ZipFile(wheel) as archive:
         assert {name for name in archive.namelist() if ".dist-info/" not in name} == expected
 
@@ -190,8 +191,7 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
         (tmp_path / name).write_text("a pull request has added this file")
     run(install)
     write_manifest(tmp_path, UNSPLIT)
-    strict = "checker verify relay.ndjson --manifest relay.toml"
-    verify = f"{strict} --no-strict"  # the test cannot download a current TLC
+    verify = "checker verify relay.ndjson --manifest relay.toml"
     hostile = verify + ' "; touch injected; " $(touch injected)'
     cases = [("accepted", verify, 1), ("refused", verify, 7), ("could not check", hostile, 1)]
     for exit_code, (verdict, command, term) in enumerate(cases):
@@ -199,8 +199,6 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
         run(check, command, exit_code)
         assert assert_reports(tmp_path / "amberio-reports", verdict) == job_summary.read_text()
     assert not (tmp_path / "injected").exists()
-    run(check, strict, 2)
-    assert "provisional" in job_summary.read_text()
 
 
 @pytest.mark.deep

@@ -52,6 +52,7 @@ def wait_for_the_next_second() -> None:
 
 def write_objects(client: BucketClient) -> None:
     """Write the first four `KEYS`. Early releases sent the parts of an upload to the origin while they arrived."""
+    client.delete_public_access_block()
     client.put("public", BODY, ACL="public-read")
     client.put("secret", BODY, **ENCRYPTED)
     for key, options in (("parts", {}), ("secret-parts", ENCRYPTED)):

@@ -64,7 +64,7 @@ def test_a_newer_checkpoint_or_fence_is_neither_replaced_nor_recovered(
     nodes.stop("n1")
     bucket.origin.put(key, later := json.dumps({"format": number + 1, "site": ["of another type"]}).encode())
     nodes.start("n1")
-    nodes.iam("CreateUser", UserName="carol")
+    assert nodes.request("POST /", b"Action=CreateUser&UserName=carol").status == 424
     saved = nodes.amberio("cluster", "checkpoint")
     for name, value in ORIGIN_KEY.items():
         monkeypatch.setenv(name, value)

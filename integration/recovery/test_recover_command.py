@@ -38,6 +38,7 @@ def old(tmp_path: Path, moto: Moto) -> Iterator[Attached]:
         hidden = [f"{S3}{bucket.name}/{key}" for key in ("secret", *range(200))]
         anonymous = {"StringEquals": {"aws:PrincipalType": "Anonymous"}}
         denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": hidden, "Condition": anonymous}
+        bucket.clients[0].delete_public_access_block()
         bucket.clients[0].put_bucket_policy(Policy=document(denial))
         bucket.clients[0].put("secret", b"kept", ACL="public-read", ServerSideEncryption="AES256")
         yield bucket
@@ -212,6 +213,19 @@ def test_no_saved_table_names_a_file_that_was_deleted_in_a_logged_bucket(tmp_pat
         post("/db/tables/t", requirements=[], updates=[{"action": "set-properties", "updates": {"a": "b"}}])
         wait_until(lambda: old.request(f"DELETE {first.removeprefix('s3:/')}").status == 204)
         assert "state" not in [loss["kind"] for loss in old.request("GET /_admin/v1/recovery").json["losses"]]
+
+
+def test_no_table_can_be_made_in_a_shared_bucket_whose_deletes_do_not_wait(old: Attached, moto: Moto) -> None:
+    def post(bucket: Attached, path: str, **body: object) -> Any:
+        return old.nodes.request(f"POST /iceberg/v1/{bucket.name}/namespaces{path}", json.dumps(body).encode())
+
+    shared, table = attached(old.nodes, moto), {"name": "t", "schema": {"type": "struct", "fields": []}}
+    assert [post(bucket, "", namespace=["db"]).status for bucket in (old, shared)] == [200, 200]
+    metadata = post(old, "/db/tables", **table).json["metadata"] | {"location": f"s3://{shared.name}/t"}
+    shared.clients[0].put(key := "t/metadata/0.metadata.json", json.dumps(metadata).encode())
+    registration = {"name": "t", "metadata-location": f"s3://{shared.name}/{key}"}
+    statuses = [post(shared, "/db/tables", **table).status, post(shared, "/db/register", **registration).status]
+    assert statuses == [409, 404]
 
 
 def test_a_dry_run_checks_the_given_key_and_not_that_of_a_configuration_in_its_directory(

@@ -52,7 +52,20 @@ def test_list_buckets_pages_show_only_the_callers_buckets(nodes: Nodes, bucket: 
         assert len(pages) == -(-len(own) // size)
 
 
+def test_a_new_bucket_refuses_every_way_to_publish(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.put_object(Bucket=bucket, Key="k", Body=b"x")
+    public = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "/*"}
+    for acl in ("public-read", "authenticated-read"):
+        for operation in (s3.put_object, s3.put_object_acl, s3.create_multipart_upload):
+            assert outcome(operation, Bucket=bucket, Key="k", ACL=acl) == "AccessDenied"
+        assert outcome(s3.copy_object, Bucket=bucket, Key="copy", CopySource=f"{bucket}/k", ACL=acl) == "AccessDenied"
+        assert outcome(s3.put_bucket_acl, Bucket=bucket, ACL=acl) == "AccessDenied"
+    assert outcome(s3.put_bucket_policy, Bucket=bucket, Policy=policy_of(bucket, [public])) == "AccessDenied"
+    assert nodes.ask("n1", "GET", f"/{bucket}/k").status == 403
+
+
 def test_a_public_read_acl_allows_anonymous_reads_and_nothing_else(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="public", Body=b"seen", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="private", Body=b"x")
     upload = s3.create_multipart_upload(Bucket=bucket, Key="uploaded", ACL="public-read")["UploadId"]
@@ -100,6 +113,7 @@ def test_a_public_read_acl_allows_anonymous_reads_and_nothing_else(nodes: Nodes,
 
 
 def test_each_version_is_as_public_as_its_own_acl_says(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     public, private, last = (
         s3.put_object(Bucket=bucket, Key="k", Body=acl.encode(), ACL=acl)["VersionId"]
@@ -118,6 +132,7 @@ def test_each_version_is_as_public_as_its_own_acl_says(nodes: Nodes, s3: Any, bu
 
 
 def test_reading_or_copying_tags_needs_its_own_permission(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", Tagging="a=b")
     s3.put_object(Bucket=bucket, Key="untagged", Body=b"x")
     allow = {"Effect": "Allow", "Principal": {"AWS": "AKIABOB"}, "Action": "s3:GetObject", "Resource": "/*"}
@@ -140,6 +155,7 @@ def test_reading_or_copying_tags_needs_its_own_permission(nodes: Nodes, s3: Any,
 
 
 def test_object_and_bucket_acls_are_reported_and_enforced(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="public", Body=b"", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="private", Body=b"", ACL="bucket-owner-full-control")
     s3.copy_object(Bucket=bucket, Key="copy", CopySource={"Bucket": bucket, "Key": "public"})
@@ -166,5 +182,5 @@ def test_object_and_bucket_acls_are_reported_and_enforced(nodes: Nodes, s3: Any,
         access = s3.get_bucket_acl(Bucket=bucket)
         s3.put_bucket_acl(Bucket=bucket, AccessControlPolicy={"Owner": access["Owner"], "Grants": access["Grants"][:1]})
         assert len(client.get_bucket_acl(Bucket=bucket)["Grants"]) == 1
-    s3.create_bucket(Bucket=f"{bucket}-open", ACL="public-read")
-    assert nodes.ask("n1", "GET", f"/{bucket}-open").status == 200
+    with refused("InvalidBucketAclWithBlockPublicAccessError", 400):
+        s3.create_bucket(Bucket=f"{bucket}-open", ACL="public-read")

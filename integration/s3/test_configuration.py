@@ -18,6 +18,7 @@ READ_FOR_ALL = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "
 
 
 def test_changes_of_one_bucket_at_once_never_undo_each_other(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     document = policy_of(bucket, [READ_FOR_ALL])
     clients = [nodes.client(nodes.names[number % len(nodes.names)]) for number in range(4)]
     with ThreadPoolExecutor(4) as pool:
@@ -77,6 +78,7 @@ RULES = [
 
 
 def test_pages_of_other_origins_may_do_what_the_rules_allow(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", ACL="public-read")
     ours, theirs = {"Origin": "https://a.example"}, {"Origin": "https://a.example.net"}
     preflight = {"Access-Control-Request-Method": "PUT", "Access-Control-Request-Headers": "Content-Type, x-amz-date"}

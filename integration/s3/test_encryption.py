@@ -90,15 +90,23 @@ def test_parts_of_any_numbers_and_sizes_make_one_object(s3: Any, at: At, mode: s
 
 
 @pytest.mark.parametrize("source", WRITING)
-def test_copies_of_objects_and_parts_go_from_any_mode_to_any(s3: Any, at: At, source: str) -> None:
+def test_copies_of_objects_and_parts_take_any_mode_but_never_lose_their_encryption(
+    s3: Any, at: At, source: str
+) -> None:
     to, copied = at | {"Key": "copy"}, {"CopySource": at, **COPYING[source]}
+    inherited = "sse-s3" if source == "sse-c" else source
     for body in (content(100), content(2 * FRAME)):
         s3.put_object(**at, Body=body, **WRITING[source])
         for mode in WRITING:
-            assert mode_of(s3.copy_object(**to, **copied, **WRITING[mode])) == mode
-            assert read(s3, to, mode) == body
+            expected = inherited if mode == "plain" else mode
+            assert mode_of(s3.copy_object(**to, **copied, **WRITING[mode])) == expected
+            assert read(s3, to, expected) == body
     for mode in WRITING:
         begun = to | READING[mode] | {"UploadId": s3.create_multipart_upload(**to, **WRITING[mode])["UploadId"]}
+        if mode == "plain" != source:
+            with refused("InvalidRequest", 400):
+                s3.upload_part_copy(**begun, **copied, PartNumber=1)
+            continue
         part = s3.upload_part_copy(**begun, **copied, PartNumber=1, CopySourceRange="bytes=9-70000")
         listed = [{"PartNumber": 1, "ETag": part["CopyPartResult"]["ETag"]}]
         completed = s3.complete_multipart_upload(**begun, MultipartUpload={"Parts": listed})
@@ -131,6 +139,7 @@ def test_a_buckets_default_holds_for_every_way_to_write(nodes: Nodes, s3: Any, b
             s3.delete_object(**at)
             write()
             assert read(s3, at, "sse-kms") == nodes.get("n1", f"{bucket}/k").body == body
+            assert hashlib.md5(body).hexdigest() not in s3.head_object(**at)["ETag"]
     assert [nodes.put("n1", f"{bucket}/k", b"x", x_amberio_write_id="w").status for _ in range(2)] == [201, 200]
     assert read(s3, source, "plain") == body
     assert mode_of(s3.put_object(**at, Body=b"small", **WRITING["sse-s3"])) == "sse-s3"
@@ -227,6 +236,9 @@ def test_no_disk_origin_log_or_trace_has_plaintext_or_a_key(nodes: Nodes, s3: An
         body = public if mode == "plain" else secret
         s3.put_object(**at | {"Key": f"small-{mode}"}, Body=body, **WRITING[mode])
         upload(s3, at | {"Key": mode}, mode, {1: body * 9000})
+        for key in (f"copy-{mode}", mode):
+            copied = {"CopySource": at | {"Key": mode}, "MetadataDirective": "REPLACE", **COPYING[mode]}
+            s3.copy_object(**at | {"Key": key}, **copied)
     checksum = s3.put_object(**at, Body=pin, ChecksumAlgorithm="SHA256", **CUSTOMER)["ChecksumSHA256"]
     with refused("InvalidRequest"):
         s3.get_object(**at | {"Key": "plain"}, **CUSTOMER)

@@ -47,6 +47,7 @@ def code(reply: Reply) -> str:
 
 @pytest.mark.parametrize("size", [0, 5, 64 * 1024 + 1, len(LARGE)])
 def test_a_signed_form_uploads_its_file(nodes: Nodes, s3: Any, bucket: str, size: int) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     fields = {
         "Content-Type": "text/x-test",
         "Cache-Control": "no-cache",
@@ -139,6 +140,7 @@ def test_a_form_does_not_pass_for_a_copy(nodes: Nodes, s3: Any, bucket: str) -> 
 
 
 def allow_copies(s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     statement = {
         "Effect": "Allow",
         "Principal": "*",
@@ -162,6 +164,7 @@ def test_a_file_that_is_too_large_is_refused_before_it_is_all_there(nodes: Nodes
 
 
 def test_an_unsigned_form_has_the_rights_of_an_anonymous_caller(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     assert code(post(nodes, bucket, {"key": "in/k"}, b"x")) == "AccessDenied"
     statement = {
         "Effect": "Allow",

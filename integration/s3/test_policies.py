@@ -72,6 +72,7 @@ MAY = """
 
 @pytest.mark.parametrize("name", POLICIES)
 def test_a_policy_says_who_may_do_what(nodes: Nodes, s3: Any, bucket: str, name: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     for key in ("there", "there-too"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"x")
     document = policy_of(bucket, POLICIES[name]) if POLICIES[name] else ""
@@ -89,7 +90,8 @@ def test_a_policy_says_who_may_do_what(nodes: Nodes, s3: Any, bucket: str, name:
             assert outcome(getattr(client, method), Bucket=bucket, **arguments) == expected, (row, operation)
 
 
-def test_putting_or_deleting_a_policy_takes_effect_on_every_node_at_once(nodes: Nodes, bucket: str) -> None:
+def test_putting_or_deleting_a_policy_takes_effect_on_every_node_at_once(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     writers = everywhere(nodes)
     writers[0].put_object(Bucket=bucket, Key="k", Body=b"x")
     document = policy_of(bucket, POLICIES["read for all"])
@@ -106,6 +108,7 @@ def test_putting_or_deleting_a_policy_takes_effect_on_every_node_at_once(nodes: 
 
 
 def test_each_of_many_keys_needs_permission(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     for key in ("there", "there-too", "other"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"x")
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, POLICIES["from here in the clear"]))
@@ -139,6 +142,7 @@ CONDITIONS: tuple[tuple[dict[str, Any], str, dict[str, Any], dict[str, Any]], ..
 def test_conditions_see_what_a_request_asks(
     nodes: Nodes, s3: Any, bucket: str, condition: Any, operation: str, met: Any, unmet: Any
 ) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["", "/*"], "Condition": condition}
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [allow]))
     act = getattr(who(nodes, "nobody"), operation)
@@ -147,6 +151,7 @@ def test_conditions_see_what_a_request_asks(
 
 
 def test_conditions_see_who_sends_a_request_and_how(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     other = nodes.client(key="AKIABOB", signature_version="s3v4")
     url = other.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k"}).split("/", 3)[3]
@@ -178,6 +183,7 @@ def test_conditions_see_who_sends_a_request_and_how(nodes: Nodes, s3: Any, bucke
 
 
 def test_versions_have_permissions_of_their_own(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     version = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["VersionId"]
     other = who(nodes, "other")
@@ -206,6 +212,7 @@ def test_versions_have_permissions_of_their_own(nodes: Nodes, s3: Any, bucket: s
 
 
 def test_a_write_only_caller_cannot_probe_existing_objects(nodes: Nodes, s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     etag = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["ETag"]
     drop = {"Effect": "Allow", "Principal": {"AWS": "AKIABOB"}, "Action": "s3:PutObject", "Resource": "/*"}
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [drop]))
@@ -221,6 +228,7 @@ def test_a_write_only_caller_cannot_probe_existing_objects(nodes: Nodes, s3: Any
 
 
 def test_a_malformed_policy_is_refused(s3: Any, bucket: str) -> None:
+    s3.delete_public_access_block(Bucket=bucket)
     other = policy_of(f"{bucket}-other", POLICIES["read for all"])
     misspelt = policy_of(bucket, POLICIES["read for all"]).replace("GetObject", "GetObjet")
     for document in ("{}", "nonsense", other, misspelt, "x" * 21_000):
@@ -236,6 +244,7 @@ def test_a_node_that_was_away_when_a_policy_changed_obeys_it_when_it_is_back(tmp
         owner = nodes.client("n1")
         owner.create_bucket(Bucket="kept")
         owner.put_object(Bucket="kept", Key="k", Body=b"x")
+        owner.delete_public_access_block(Bucket="kept")
         owner.put_bucket_policy(Bucket="kept", Policy=policy_of("kept", POLICIES["read for all"]))
         assert nodes.ask("n3", "GET", "/kept/k").status == 200
         nodes.kill("n3")

@@ -171,6 +171,7 @@ def test_a_version_that_cannot_be_copied_fails_and_holds_up_no_later_one(sites: 
 def test_a_replica_needs_its_right_and_is_applied_once_and_in_order(sites: Sites, bucket: str) -> None:
     def send(actions: list[str], *generations: int) -> list[int]:
         allow = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "/*"}
+        sites.there.delete_public_access_block(Bucket=bucket)
         sites.there.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [allow]))
         stamps = ({"x-amberio-replica-of": f"c/b:{generation}:{generation}"} for generation in generations)
         return [sites.far.ask("n1", "PUT", f"/{bucket}/k", b"x", stamp).status for stamp in stamps]

@@ -52,7 +52,7 @@ def test_a_bucket_name_must_be_valid_and_unique(nodes: Nodes, s3: Any, bucket: s
     s3.create_bucket(Bucket=bucket)  # allowed, as in us-east-1: tools use this to make sure that their buckets exist
     assert s3.get_object(Bucket=bucket, Key="kept")["Body"].read() == b"x"
     with refused("BucketAlreadyOwnedByYou", 409):
-        s3.create_bucket(Bucket=bucket, ACL="public-read")
+        s3.create_bucket(Bucket=bucket, ObjectOwnership="ObjectWriter")
     with refused("BucketAlreadyExists", 409):
         nodes.client(key="AKIABOB").create_bucket(Bucket=bucket)
     for name in ("internal", "Upper", "a" * 64, "127.0.0.1"):

@@ -24,7 +24,7 @@ from boto3.s3.transfer import TransferConfig
 from impl.access.tests.policies import S3, allow, document
 from impl.api.http.accepting import ACCEPT_BATCH
 from impl.base.errors import ConfigError
-from impl.config.tls import TlsSettings, server_context
+from impl.config.tls import TlsSettings, client_context, server_context, shake_hands
 from integration.support.cluster import wait_until
 from integration.support.s3_fixtures import LARGE
 from integration.support.tls import CLIENTS_MAX, TlsNodes, certificate
@@ -76,6 +76,7 @@ def test_a_policy_sees_the_version_of_tls(nodes: TlsNodes, s3: Any) -> None:
     s3.create_bucket(Bucket="modern")
     modern = {"NumericGreaterThan": {"s3:TlsVersion": 1.2}}
     policy = document(allow("s3:ListBucket", f"{S3}modern", Principal="*", Condition=modern))
+    s3.delete_public_access_block(Bucket="modern")
     s3.put_bucket_policy(Bucket="modern", Policy=policy)
     for version, status in ((ssl.TLSVersion.TLSv1_2, 403), (ssl.TLSVersion.TLSv1_3, 200)):
         with urllib3.PoolManager(ca_certs=nodes.files["certificate_file"], ssl_maximum_version=version) as pool:
@@ -235,6 +236,16 @@ def test_a_certificate_that_cannot_be_used_is_a_clear_error(tmp_path: Path) -> N
         with pytest.raises(ConfigError) as refused:
             server_context(TlsSettings(Path(files["certificate_file"]), Path(files["key_file"])))
         assert problem in str(refused.value)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_certificate_and_a_key_from_windows_are_used(tmp_path: Path, encoding: str) -> None:
+    files = [Path(certificate_or_key) for certificate_or_key in certificate(tmp_path, "own").values()]
+    for file in files:
+        file.write_text(file.read_text(), encoding=encoding, newline="\r\n")
+    context = server_context(TlsSettings(*files))
+    shake_hands(client_context(files[0]), context, "localhost")
+    assert context.expires_at_s
 
 
 def test_a_node_does_not_start_with_the_key_of_another_certificate(tmp_path: Path) -> None:

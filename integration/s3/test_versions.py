@@ -239,6 +239,7 @@ def test_tags_and_acls_change_one_version_and_none_of_its_bytes(s3: Any, version
     assert s3.get_object_tagging(Bucket=versioned, Key="k", VersionId=second)["TagSet"] == []
     after = s3.head_object(Bucket=versioned, Key="k", VersionId=first)
     assert (after["LastModified"], after["ETag"]) == (before["LastModified"], before["ETag"])
+    s3.delete_public_access_block(Bucket=versioned)
     s3.put_object_acl(Bucket=versioned, Key="k", VersionId=second, ACL="public-read")
     public = [
         any(grant["Grantee"].get("URI", "").endswith("AllUsers") for grant in response["Grants"])
@@ -280,6 +281,7 @@ def test_amendments_at_once_through_all_nodes_lose_no_write(nodes: Nodes, versio
 
 def test_tags_and_acl_changed_at_once_are_both_changed(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes)
+    clients[0].delete_public_access_block(Bucket=bucket)
     with ThreadPoolExecutor(2) as pool:
         for number in range(12):
             one, other = clients[number % len(clients)], clients[-1]

@@ -31,6 +31,7 @@ def visit(nodes: Nodes, s3: Any, bucket: str) -> Visit:
 
     Each object's body is its key, and only the keys that end in .html are public.
     """
+    s3.delete_public_access_block(Bucket=bucket)
     public = {
         "Effect": "Allow",
         "Principal": "*",
@@ -113,3 +114,7 @@ def test_where_requesters_pay_other_accounts_must_agree(nodes: Nodes, visit: Vis
         bob.get_object(**page)
     assert bob.head_object(**page, RequestPayer="requester")["RequestCharged"] == "requester"
     assert "RequestCharged" not in s3.head_object(**page) and visit("/").status == 403
+    bob.create_bucket(Bucket=(own := f"bob-{bucket}"[:63]))
+    with refused("AccessDenied"):
+        bob.copy_object(Bucket=own, Key="k", CopySource=page)
+    assert bob.copy_object(Bucket=own, Key="k", CopySource=page, RequestPayer="requester")["RequestCharged"]

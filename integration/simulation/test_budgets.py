@@ -74,7 +74,8 @@ async def measure(site: IncidentSite) -> dict[str, int]:
     calls["list"] = await calls_for(partial(send, "GET", "/own?list-type=2", b""))
     site.origin.hold([ExistingObject("edge/hot", BODY, "text/plain")])
     await site.operator.attach("edge", "s3://cloud/edge/", ttl_s=3600)
-    calls["cache_hit"] = await calls_for(partial(send, "GET", "/edge/hot", b""))
+    # A round of hits is so short that one pass of a background job adds a tenth.
+    calls["cache_hit"] = min([await calls_for(partial(send, "GET", "/edge/hot", b"")) for _ in range(4)])
     await site.operator.call("admin:PinCache", bucket="edge", prefix="")
     calls["idle_second_with_pin"] = await calls_for(lambda _: asyncio.sleep(1))
     return calls

@@ -24,8 +24,13 @@ def upgraded_settings(settings: dict[str, Any]) -> dict[str, Any]:
 
 
 def after_upgrade(recorded: Any) -> Any:
-    """Return a response with accounts as owners, where 2d04ddb named their access keys (docs/changelog.md)."""
+    """Return a response as this checkout gives it (docs/changelog.md).
+
+    Accounts are the owners, where 2d04ddb named their access keys, and volumes write through.
+    """
     if isinstance(recorded, dict):
+        if "write_through" in recorded and "resizable" in recorded:
+            recorded = recorded | {"write_through": True}
         return {
             name: _ACCOUNT_OF_KEY.get(value, value) if name in ("ID", "DisplayName") else after_upgrade(value)
             for name, value in recorded.items()

@@ -276,6 +276,7 @@ class Filler:
     def _bucket_settings(self) -> None:
         s3, at = self._s3, {"Bucket": "settings"}
         self._bucket("settings")
+        self._allow_public_access("settings")
         self._put("settings", "open/page", b"open to all")
         s3.put_bucket_policy(**at, Policy=policy("s3:GetObject", resource="settings/open/*", Principal="*"))
         self._read("GET /settings/open/page", by="anonymous")
@@ -325,8 +326,13 @@ class Filler:
         for subresource in subresources:
             self._document(f"GET /settings?{subresource}")
 
+    def _allow_public_access(self, bucket: str) -> None:
+        if self._has(Capability.GRANTS):
+            self._s3.delete_public_access_block(Bucket=bucket)
+
     def _acls(self) -> None:
         self._bucket("granted", **({"ObjectOwnership": "ObjectWriter"} if self._has(Capability.GRANTS) else {}))
+        self._allow_public_access("granted")
         self._put("granted", "public", b"public", ACL="public-read")
         self._read("GET /granted/public", by="anonymous")
         self._put("granted", "private", b"private")
@@ -490,6 +496,9 @@ class Filler:
         """Write objects in write-back mode, while the origin fails every write."""
         origin.trouble = lambda request: None if request["REQUEST_METHOD"] in ("GET", "HEAD") else "throttle"
         for bucket in sorted(exclusive.keys() - {"through"}):
+            for number in range(7):  # From release 1.3 on, these are kept for shipping, and some are spilled.
+                self._s3.put_object(Bucket=bucket, Key="unshipped/small", Body=b"replaced %d" % number)
+                self._s3.delete_object(Bucket=bucket, Key="unshipped/small")
             for key, body in (("unshipped/small", b"unshipped"), ("unshipped/large", text(f"unshipped in {bucket}"))):
                 self._s3.put_object(Bucket=bucket, Key=key, Body=body)
                 self._read(f"GET /{bucket}/{key}", is_recoverable=False)

@@ -52,6 +52,7 @@ NOT_STORED: Final = (
     *("impl.server.doctor", "impl.server.http_workers", "impl.server.process", "impl.server.configuration"),
     *("impl.server.cache_command", "impl.server.recover_command", "impl.services.admin.verification"),
     *("impl.components.lakehouse.delta_sharing", "impl.components.lakehouse.catalog_commands"),
+    "impl.components.lakehouse.catalog.formats.properties",
 )
 """The modules, by prefix, that decode only what clients, operators and other programs send."""
 DECODED_ELSEWHERE: Final = (

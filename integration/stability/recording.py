@@ -17,8 +17,8 @@ from integration.stability.origin import SavedObject
 from integration.stability.reads import Read, Response
 
 DIRECTORIES: Final = ("disks", "archive", "log", "origin")
-_RESERVE: Final = re.compile(r"disks/[^/]+/(.*/)?reserve")
-"""The file that only reserves space on a disk. A node creates it again."""
+_NO_DATA: Final = re.compile(r"disks/[^/]+/(.*/)?(reserve|birth-stamp)")
+"""The files that only reserve space on a disk, or would mark it as a copy. A node creates them again."""
 
 
 class Upload(msgspec.Struct, frozen=True):
@@ -82,6 +82,6 @@ def unpack(file: Path, root: Path) -> tuple[Recording, list[tuple[SavedObject, b
 
 
 def _anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    if _RESERVE.fullmatch(member.name):
+    if _NO_DATA.fullmatch(member.name):
         return None
     return member.replace(mtime=int(member.mtime), uid=0, gid=0, uname="", gname="", deep=False)

@@ -177,7 +177,7 @@ def test_the_disk_of_the_log_tier_is_drained_after_a_restart(tmp_path: Path) -> 
         nodes.client().put_object(Bucket="logged", Key="k", Body=b"logged")
         nodes.json("disk", "drain", "n1", 1, "--no-wait")
         wait_until(lambda: "amberio nodes restart" in nodes.amberio("disk", "list").out)
-        nodes.json("nodes", "restart", "n1")
+        nodes.restart("n1")
         wait_until(lambda: not any((nodes.disk("n1") / "a").iterdir()))
         assert contents(nodes.client()) == {"k": b"logged"}
 
@@ -320,6 +320,7 @@ def test_a_backup_has_the_disks_that_were_added(tmp_path: Path) -> None:
 def test_a_node_that_has_joined_starts_again_with_the_disk_that_it_gained(tmp_path: Path) -> None:
     with running(cluster(tmp_path, 1, "a")) as nodes:
         objects = Objects(nodes)
+        nodes.list_added("n2")
         nodes.json("members", "add", "n2", "--address", nodes.address("n2"))
         nodes.start("n2")
         nodes.wait_until_moved()

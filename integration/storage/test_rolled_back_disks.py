@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from impl.host.birth_stamp import BIRTH_STAMP
 from integration.support.cluster import WAIT_S, Nodes, running, wait_until
 from integration.support.disks import disk_generation, query_number, started, wait_for_health_text, wait_until_caught_up
 
@@ -88,6 +89,9 @@ def test_an_acknowledged_write_outlives_the_rollback_of_a_replica_that_had_accep
 
 @pytest.mark.deep
 def test_a_rolled_back_disk_that_no_node_could_recognise_at_its_start_stops_once_one_can(nodes: Nodes) -> None:
+    refused = subprocess.run(nodes.command("n2"), capture_output=True, text=True, timeout=WAIT_S)
+    assert refused.returncode == 2 and f"remove {nodes.disk('n2') / BIRTH_STAMP}" in refused.stderr
+    (nodes.disk("n2") / BIRTH_STAMP).unlink()
     with running_alone(nodes, "n2") as trusting:
         wait_until(lambda: is_answered(nodes, "n2"))
         nodes.start("n3")

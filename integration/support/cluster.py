@@ -101,6 +101,8 @@ class Nodes:
     waits_for_peers: bool = True
     seed: str = "n1"
     """The node through which any node beyond the initial `count` joins, without a configuration file."""
+    added: tuple[str, ...] = ()
+    """The further nodes that the configuration files list with `added: true`."""
     cwd: Path | None = None
     """The working directory of the nodes, or None for that of the test."""
     forks: ClassVar[bool] = False
@@ -121,8 +123,12 @@ class Nodes:
         self.root.mkdir(parents=True, exist_ok=True)
         if self.preset.keys and not self.keys_file.exists():
             self.write_keys(self.preset.keys)
+        entries = [
+            *map(self._node_entry, self.names),
+            *(self._node_entry(each) | {"added": True} for each in self.added),
+        ]
         common = {
-            "initial_cluster": {"nodes": list(map(self._node_entry, self.names)), "replication": self.replication},
+            "initial_cluster": {"nodes": entries, "replication": self.replication},
             "auth": {"cluster_secret": SECRET},
             "limits": {"lame_duck_s": 0},
             "logging": {"format": "json"},
@@ -216,6 +222,17 @@ class Nodes:
         process = self.processes.pop(node)
         process.send_signal(signal.SIGTERM)
         return process.wait(STOP_S)
+
+    def restart(self, node: str) -> None:
+        """Run `amberio nodes restart`. If that fails, raise AssertionError with the node's exit code and log."""
+        ended = self.amberio("nodes", "restart", node, at=node)
+        assert ended.code == 0, f"{ended.err}{node} has the exit code {self.processes[node].poll()}:\n{self.log(node)}"
+
+    def list_added(self, *added: str) -> None:
+        """List further nodes in the file of the running node n1, as a single node needs before it can grow."""
+        self.added = added
+        self.config("n1")
+        self.json("cluster", "reload")
 
     def kill(self, node: str) -> None:
         """Send SIGKILL to a node, and wait until it exits."""

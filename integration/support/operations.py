@@ -6,6 +6,7 @@ from unittest.mock import MagicMock, patch
 
 import msgspec
 
+from impl.api.http.routes import Route
 from impl.api.s3.api import PATTERN
 from impl.api.s3.operations import OPERATIONS
 from impl.components.console.settings import ConsoleSettings
@@ -19,18 +20,23 @@ KEY = "private/cat.jpg"
 CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
 
 
-def served() -> Iterator[tuple[str, str]]:
-    """Yield an HTTP method and a request target for each operation of the server's APIs.
-
-    The console's pages and the lakehouse APIs are left out.
-    """
+def routes() -> tuple[Route, ...]:
+    """Return the routes of a server, without those of the console."""
     settings = msgspec.structs.replace(SETTINGS, console=ConsoleSettings(enabled=False))  # its pages are public
     context = MagicMock(settings=settings, **{"store.registers.backlog.registers": 0})
     path, origins = MagicMock(context=context), MagicMock(context=context)
     environment = MagicMock(node=node_environment(), components=COMPONENTS)
     with patch("impl.server.server.NodeRuntime", return_value=MagicMock(context=context)):
         server = Server(MagicMock(settings=settings), environment, path, MagicMock(), origins, None)
-    for route in server.routes:
+    return server.routes
+
+
+def served() -> Iterator[tuple[str, str]]:
+    """Yield an HTTP method and a request target for each operation of the server's APIs.
+
+    The console's pages and the lakehouse APIs are left out.
+    """
+    for route in routes():
         if route.pattern != PATTERN and not route.pattern.startswith("(?:/_)?/"):  # see integration/lakehouse
             below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)
             yield from ((method, re.sub(r"\[\^/\]\+", "1", below)) for method in route.operations)

@@ -96,13 +96,18 @@ class WatchedNodes(GrpcNodes):
             s3.head_bucket(Bucket="bucket")
 
     def attach_a_cache(self) -> None:
-        """Attach a bucket named `cached` to the cluster's own bucket `bucket`, and pin an empty prefix in it.
+        """Attach a bucket named `cached`, read-only, to the cluster's own bucket `bucket`, and pin an empty prefix.
 
         Call this method before any write, because unshipped objects leave no space for a pin in the small cache.
         """
         self.grpc().call("CreateBucket", bucket={"name": "bucket"})
         key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"]}
-        origin = {"url": "s3://bucket", "endpoint_url": f"http://127.0.0.1:{self.ports['n2']}", **key}
+        origin = {
+            "url": "s3://bucket",
+            "endpoint_url": f"http://127.0.0.1:{self.ports['n2']}",
+            "is_read_only": True,
+            **key,
+        }
         root = {"Authorization": f"Bearer {ROOT_KEY['token']}"}
         for method, path, body in (("PUT", "origin", origin), ("POST", "cache/pin", {"prefix": "empty/"})):
             reply = self.ask("n1", method, f"/_admin/v1/buckets/cached/{path}", json.dumps(body).encode(), root)

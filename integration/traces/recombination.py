@@ -153,7 +153,7 @@ def write(folder: Path, copies: Iterable[tuple[str, Behaviour]], nodes: Sequence
         for seq, (_, _, _, entry) in enumerate(lines, start=2):
             entry.id = f"{node}.{incarnation}.{seq}"
     for (node, incarnation), lines in files.items():
-        start = {"schema": 2, "cluster_id": "corpus", "nodes": list(nodes)}
+        start = {"schema": 3, "cluster_id": "corpus", "nodes": list(nodes)}
         texts = [_line(node, incarnation, 1, "Start", start)]
         for seq, (_, _, path, entry) in enumerate(lines, start=2):
             fields = {**_about(path, entry.kind), "cause": [cause.id for cause in entry.causes], **_own(entry)}

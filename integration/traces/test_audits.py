@@ -157,6 +157,7 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
     "logtiering/manifest": [scripted_log_tier, beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
     "logtiering/recovery": [recoveries],
     "membership/manifest": [handwritten, *incidents("disk-is-swapped-during-a-move")],
+    "order/manifest": incidents("changes-wait"),
     "pin/manifest": [beginning(simulated("cluster:cache", "shared-pins", seed=4), "cache.ndjson", 1500)],
     "recovery/checkpoint": [
         scripted_former_origin,

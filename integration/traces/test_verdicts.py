@@ -200,8 +200,8 @@ def line_joined_with_the_next(run: Path) -> str:
 
 
 def other_schema_version(run: Path) -> str:
-    file = change_line(run, 1, lambda line: line.replace('"schema":2', '"schema":3'))
-    return f"is from a later release of Amberio: {file} has the trace schema 3, and this release has 2"
+    file = change_line(run, 1, lambda line: line.replace('"schema":3', '"schema":4'))
+    return f"is from a later release of Amberio: {file} has the trace schema 4, and this release has 3"
 
 
 def hole(run: Path) -> str:

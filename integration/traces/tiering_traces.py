@@ -243,6 +243,7 @@ class TraceBuilder:
             fields["found_etag"] = found.fields["etag"]
         else:
             fields |= {"found_present": found is not None, "found_generation": 0, "found_etag": found}
+        fields |= {"is_kept": False, "kept_etag": None}
         fields |= instead
         self.nodes[node].head = {**fields, "etag": self._head["etag"]}
         return self.add(node, "Probe", *causes, **fields)

@@ -11,8 +11,8 @@
 (*                                                                         *)
 (* The code is in impl/storage/multidisk/mirror.py and directories.py.     *)
 (* What this leaves out: corrupt rows; a copy that was rolled back; and a  *)
-(* start with none of the disks of the last run (docs/operate/disks.md,    *)
-(* Limits).                                                                *)
+(* start with none of the disks of the last run, which the node refuses    *)
+(* (may_start and may_continue of impl/protocol/disks.py).                 *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences
 

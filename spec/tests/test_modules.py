@@ -33,7 +33,7 @@ def write_generated_modules(folder: Path) -> None:
     start = {"node": "n1", "incarnation": 1, "seq": 1, "time_ms": 1, "event": "Start"}
     (folder / "traces").mkdir()
     (folder / "traces/n1.1.ndjson").write_text(
-        json.dumps({**start, "schema": 2, "cluster_id": "c", "nodes": ["n1"]}) + "\n"
+        json.dumps({**start, "schema": 3, "cluster_id": "c", "nodes": ["n1"]}) + "\n"
     )
     manifest = manifests.read(SPECS / "membership/manifest.toml")  # it has the events of the register, too
     (folder / "TraceData.tla").write_text("".join(data_module(Packer(manifest, load(folder, manifest)), [])))

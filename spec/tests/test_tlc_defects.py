@@ -12,8 +12,8 @@ import pytest
 from checker.cli.model import SPECS
 from checker.modelcheck import model, results
 from checker.tla import tlc, tlc_config
-from checker.tla.tlc_patch import LAZY_FUNCTION
 
+LAZY_FUNCTION: Final = "tlc2/value/impl/FcnLambdaValue"
 REMEDIES_SINCE: Final = date(2026, 12, 31)
 """The date from which every recorded run used the workarounds for TLC's defects."""
 SUITES: Final = model.read_suites(SPECS)

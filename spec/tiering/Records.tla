@@ -102,7 +102,7 @@ Expire(v) ==
     /\ creations' = creations \ {v}
     /\ UNCHANGED <<cluster, records, bodies, object, durable>>
 
-(* It may precede its own record, as a linked native version does. *)
+(* It may precede its own record. *)
 ShipObject ==
     /\ HasRecords => NullIsSafe
     /\ object' = Current

@@ -23,10 +23,16 @@ HeadProbed(ballot) ==
     LET found == IF ballot \in DOMAIN proposed THEN proposed[ballot].head ELSE NoHead
     IN  [generation |-> found.generation, deleted |-> Deleted(found), etag |-> Etag(found)]
 
+(* The head to ship is the chosen one, or an earlier object that it keeps (Order.tla). *)
+HeadDue(e) ==
+    IF ~Probe_is_kept(e) THEN HeadProbed(Probe_accepted(e))
+    ELSE [generation |-> Probe_generation(e), deleted |-> FALSE, etag |-> Probe_kept_etag(e)]
+
 ReplayProbe(e) ==
-    /\ Probe_generation(e) = HeadProbed(Probe_accepted(e)).generation
-    /\ Probe_deleted(e) = HeadProbed(Probe_accepted(e)).deleted
-    /\ Probe(Probe_node(e), HeadProbed(Probe_accepted(e)),
+    /\ Probe_generation(e) = HeadDue(e).generation
+    /\ Probe_deleted(e) = HeadDue(e).deleted
+    /\ Probe_is_kept(e) => Probe_generation(e) < HeadProbed(Probe_accepted(e)).generation
+    /\ Probe(Probe_node(e), HeadDue(e),
              [present    |-> Probe_found_present(e),
               generation |-> Probe_found_generation(e),
               etag       |-> Probe_found_etag(e)])

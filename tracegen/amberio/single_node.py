@@ -4,7 +4,7 @@ import secrets
 from collections.abc import Mapping
 from pathlib import Path
 
-from tracegen.amberio.cluster.node_config import NodeSite, node_config, write_config
+from tracegen.amberio.cluster.node_config import NodeSite, node_config, open_to_clients, write_config
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.system import Amberio, require_ready
 from tracegen.core.system import Node, System
@@ -30,7 +30,7 @@ class SingleNode(System):
             "limits": {"lame_duck_s": 0},
             "s3": {"anonymous": True},
         }
-        write_config(node.home / "config.yaml", config | own)
+        write_config(node.home / "config.yaml", {**config, **own, **open_to_clients([site])})
 
     def command(self, node: Node) -> list[object]:
         return [*Amberio.program, "--config", node.home / "config.yaml", "--node", node.name]

@@ -8,7 +8,7 @@ import os
 import secrets
 import sys
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
 from email.utils import parsedate_to_datetime
 from http.client import HTTPConnection
@@ -18,6 +18,7 @@ from urllib.parse import quote
 
 from checker.progress import Notify
 from checker.resources import package_directory, spec_file
+from impl.host.birth_stamp import BIRTH_STAMP
 from tracegen.amberio import MANIFEST_NAME
 from tracegen.amberio.cluster.client.retrying import BLOBS
 from tracegen.amberio.cluster.deployment.real import ProcessDeployment, RealDeployment
@@ -31,6 +32,7 @@ from tracegen.amberio.cluster.node_config import (
     disks_below,
     merged,
     node_config,
+    open_to_clients,
     write_config,
 )
 from tracegen.amberio.cluster.origin.s3 import ProxiedOrigin, container_server, process_server
@@ -200,6 +202,7 @@ class Amberio(System):
                 "cache": {"size_bytes": self._shared_origin.cache_bytes, "trace_file": str(self._paths.cache_trace)}
             }
         config = node_config(own, every, self._shape, self._secret, routes=routes, origin=origin)
+        config = merged(config, open_to_clients(every))
         return merged(config, self._deployment.sections_of(node)) if self._deployment else config
 
     def upgrades(self, cluster: Cluster) -> AmberioUpgrades:
@@ -214,6 +217,10 @@ class Amberio(System):
         owner = node.home.stat()
         for path in (*node.home.glob("*.yaml"), *self.container.writable):
             os.chown(path, owner.st_uid, owner.st_gid)
+        # Faults copy files in order to roll a disk back in place. With its stamp, the node would refuse the copy.
+        for disk in self._disks(node):
+            with suppress(OSError):
+                Path(disk, BIRTH_STAMP).unlink()
 
     def command(self, node: Node) -> list[object]:
         program = with_changes(self.program, self._paths.changes) if self.mutants else self.program
@@ -250,9 +257,11 @@ class Amberio(System):
         return self._deployment
 
     def _site(self, node: Node) -> NodeSite:
+        return NodeSite(node.name, *node.address, self._disks(node), str(node.traces))
+
+    def _disks(self, node: Node) -> list[str]:
         # a machine keeps the file that fills its disk at the top
-        disks = disks_below(str(node.data / node.name if self.image else node.data), self._shape.disks_per_node)
-        return NodeSite(node.name, *node.address, disks, str(node.traces))
+        return disks_below(str(node.data / node.name if self.image else node.data), self._shape.disks_per_node)
 
     def _use_containers(self, needs_faketime: bool, notify: Notify) -> None:
         from tracegen.amberio.cluster.images.build import images  # late: only this backend needs its libraries
@@ -321,7 +330,7 @@ class RegisterClient(Client):
         response = _request(self._node, method, f"{BLOBS}/{quote(key)}", body, *headers)
         if response.status not in statuses:
             error = Refused if refused(response).outcome == "failed" else OSError
-            raise error(f"{response.status} {response.body.decode(errors='replace')}")
+            raise error(f"{response.status} {response.body.decode(errors='backslashreplace')}")
         return response
 
 
@@ -329,7 +338,7 @@ def require_ready(node: Node) -> None:
     """Ask a node for its health, and raise an exception with the reason unless the node is ready."""
     response = _request(node, "GET", HEALTH)
     if not reports_ready(response):
-        raise HarnessError(f"{response.status} {response.body[:200].decode(errors='replace')}")
+        raise HarnessError(f"{response.status} {response.body[:200].decode(errors='backslashreplace')}")
 
 
 def _request(node: Node, method: str, target: str, body: str | None = None, *headers: tuple[str, str]) -> Response:

@@ -32,7 +32,9 @@ class Child:
         """Start the worker process. `first` is a line of Python that the worker runs before anything else."""
         self.first = first
         self._pipe, theirs = Pipe()
-        command = f"{first}; from {__name__} import serve; serve({theirs.fileno()})"
+        # -c would search the working directory first, which may have a checker.py of the user's
+        same_path = f"import sys; sys.path[:] = {list(map(str, sys.path))}"
+        command = f"{same_path}; {first}; from {__name__} import serve; serve({theirs.fileno()})"
         self._process = subprocess.Popen(
             [sys.executable, "-c", command],
             stdin=subprocess.DEVNULL,

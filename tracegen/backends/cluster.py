@@ -12,8 +12,8 @@ import signal
 import time
 from abc import abstractmethod
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import AsyncExitStack, suppress
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import replace
 from importlib import metadata
 from typing import ClassVar, Final, Protocol, TypeVar
@@ -48,6 +48,13 @@ CLEAN_EXIT_TIMEOUT_S: Final = 60.0
 
 This is longer than `STOP_TIMEOUT_S`, because having to kill such a node is reported as a problem of the run.
 """
+EXIT_DELAY_S: Final = 5.0
+"""The time after a fault, such as a full disk, within which a node that it has hit may still exit because of it."""
+LAST_EXIT_S: Final = 0.1
+"""The time that the harness waits before it kills the nodes, so that it notices a crash at the last request."""
+_CRASH_SIGNALS: Final = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP)
+_CRASH_CODES: Final = {code for number in _CRASH_SIGNALS for code in (-number, 128 + number)}
+"""The exit codes that mean a crash even while a node starts or stops. A shell reports 128 + the signal."""
 T = TypeVar("T")
 
 
@@ -114,7 +121,15 @@ class RealCluster(PluginCluster):
         self._started: set[str] = set()
         """The nodes that the harness has started, and not yet ended."""
         self._may_die: set[str] = set()
-        """The nodes that were asked to stop, or whose exit has been reported."""
+        """The nodes that were asked to stop, or that the kernel may kill."""
+        self._starting: set[str] = set()
+        """The nodes that have not been ready since their last start."""
+        self._reported: set[str] = set()
+        """The nodes that have ended by themselves since their last start, and have been reported."""
+        self._fatal_faults: dict[str, Collection[str]] = {}
+        """The targets of each active fault that may end them, by the fault's name."""
+        self._last_fatal_fault: dict[str, str] = {}
+        """The name of such a fault that has hit a node's current process in the last `EXIT_DELAY_S`, by node."""
         self._crashes: list[str] = []
         self._disks: dict[str, PoweredDisk] = {}
         self._clocks: dict[str, NodeClock] = {}
@@ -156,7 +171,12 @@ class RealCluster(PluginCluster):
 
     async def stop(self) -> list[str]:
         async with self._cleanup:
-            problems = await asyncio.gather(*map(self._stop_node, sorted(self._started)))
+            try:
+                if self._started and not self.system.exits_cleanly:  # or the exit codes show a crash
+                    await asyncio.sleep(LAST_EXIT_S)
+                    self.unexpected_deaths()
+            finally:
+                problems = await asyncio.gather(*map(self._stop_node, sorted(self._started)))
         return [problem for problem in problems if problem]
 
     def retire(self, node: str) -> None:
@@ -187,8 +207,7 @@ class RealCluster(PluginCluster):
             if self.state(node) != "gone":
                 raise HitByAnotherFault(f"{node} is already running; it cannot be started")
             if node in self._started:
-                if node not in self._may_die | self.unready:  # a failed start has been reported as such
-                    self._report_death(node)
+                self._notice_death(node)
                 await self._end(node, signal.SIGKILL)  # the processes that it has left
             await call(self.system.prepare, described)
             command = await call(self.system.command, described)
@@ -198,7 +217,10 @@ class RealCluster(PluginCluster):
             environment = {**clock, **await call(self.system.environment, described)}
             await self._runners[node].start([str(part) for part in command], environment)
             self._started.add(node)
+            self._starting.add(node)
             self._may_die.discard(node)
+            self._reported.discard(node)
+            self._last_fatal_fault.pop(node, None)
         try:
             await self.until_ready(node)
         except HarnessError as error:
@@ -213,6 +235,9 @@ class RealCluster(PluginCluster):
         except NotReady:
             self.unready.add(node)
             raise
+        finally:
+            if node not in self.unready:
+                self._starting.discard(node)
 
     async def kill(self, node: str) -> int:
         return await self._signal(node, signal.SIGKILL)
@@ -239,11 +264,22 @@ class RealCluster(PluginCluster):
         return self._runners[node].state() if node in self._runners else "gone"
 
     def unexpected_deaths(self) -> list[str]:
-        dead = [node for node in sorted(self._started - self._may_die) if self.state(node) == "gone"]
-        for node in dead:
-            self._report_death(node)
-        self._may_die.update(dead)
+        for node in sorted(self._started):
+            self._notice_death(node)
         return list(self._crashes)
+
+    @contextmanager
+    def may_end(self, nodes: Collection[str], fault: str) -> Iterator[None]:
+        if self.system.exits_cleanly:
+            yield
+            return
+        self.unexpected_deaths()  # the fault does not explain earlier ones
+        self._fatal_faults[fault] = nodes
+        try:
+            yield
+        finally:
+            self._last_fatal_fault |= dict.fromkeys(self._fatal_faults.pop(fault), fault)
+            asyncio.get_running_loop().call_later(EXIT_DELAY_S, self._forget_fatal_fault, fault)
 
     def versions(self) -> dict[str, str]:
         versions = {"python": platform.python_version(), "system": platform.platform(terse=True)}
@@ -369,15 +405,18 @@ class RealCluster(PluginCluster):
             return await self._end(node, number)
 
     async def _end(self, node: str, number: signal.Signals) -> int:
+        was_expected = node in self._may_die | self._reported
         self._may_die.add(node)
         timeout_s = CLEAN_EXIT_TIMEOUT_S if self.system.exits_cleanly else STOP_TIMEOUT_S
         code = await self._runners[node].end(number, timeout_s)
         self._started.discard(node)
+        if code in _CRASH_CODES and not was_expected:
+            self._report_death(node, code)
         return code
 
     async def _stop_node(self, node: str) -> str:
         """Stop a node at the end of the run. Return a message if it had to exit cleanly but did not, or else ""."""
-        if not self.system.exits_cleanly or node in (*self._helpers, *self._may_die, *self.damaged):
+        if not self.system.exits_cleanly or node in (*self._helpers, *self._may_die, *self._reported, *self.damaged):
             await self._end(node, signal.SIGKILL)
             return ""
         if self.state(node) == "paused":
@@ -387,21 +426,37 @@ class RealCluster(PluginCluster):
 
     async def _give_up(self, node: str, reason: str) -> None:
         if self.state(node) == "gone":
-            reason = self._death(node)
+            reason = self._death(node, self._runners[node].exit_code())
         if self.nodes == (node,):
             raise HarnessError(f"{node} does not start with a damaged file, and no node is left to check: {reason}")
         self.retire(node)
+        self._reported.add(node)
         await self.halt(node)
         self.notes[f"{node} does not start with a damaged file, so the run went on without it: {reason}"] = None
 
-    def _report_death(self, node: str) -> None:
-        if node in self.damaged:
-            self.notes[f"with a damaged file, {self._death(node)}"] = None
-        else:
-            self._crashes.append(self._death(node))
+    def _forget_fatal_fault(self, fault: str) -> None:
+        for node in [node for node, last in self._last_fatal_fault.items() if last == fault]:
+            self._notice_death(node)
+            del self._last_fatal_fault[node]
 
-    def _death(self, node: str) -> str:
-        code = self._runners[node].exit_code()
+    def _notice_death(self, node: str) -> None:
+        """Report a node that has ended by itself. A failed start is left to `RunContext.repair`, unless it crashed."""
+        if node in self._started - self._may_die - self._reported and self.state(node) == "gone":
+            code = self._runners[node].exit_code()
+            if node not in self._starting or code in _CRASH_CODES:
+                self._report_death(node, code)
+
+    def _report_death(self, node: str, code: int | None) -> None:
+        self._reported.add(node)
+        active = (fault for fault, nodes in self._fatal_faults.items() if node in nodes)
+        if node in self.damaged:
+            self.notes[f"with a damaged file, {self._death(node, code)}"] = None
+        elif fault := next(active, self._last_fatal_fault.get(node)):
+            self.notes[f"hit by {fault}, {self._death(node, code)}"] = None
+        else:
+            self._crashes.append(self._death(node, code))
+
+    def _death(self, node: str, code: int | None) -> str:
         return f"{node} ended by itself with exit code {code}{last_lines(self._paths.log(node))}"
 
     async def _poll_readiness(self, name: str) -> None:
@@ -412,7 +467,8 @@ class RealCluster(PluginCluster):
             if name in self._may_die:
                 raise HitByAnotherFault(f"{name} was stopped during startup")
             if self.state(name) == "gone":
-                raise NotReady(f"a node does not start, or does not stay in the foreground: {self._death(name)}")
+                death = self._death(name, self._runners[name].exit_code())
+                raise NotReady(f"a node does not start, or does not stay in the foreground: {death}")
             try:
                 if await call(self.system.is_ready, node, timeout_s=ready_s):
                     return

@@ -10,8 +10,8 @@ from typing import Annotated, Final
 import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
-from checker.cli.options import KnownFile, Strict, Verbose
-from checker.errors import CannotCheck
+from checker.cli.options import KnownFile, Verbose
+from checker.errors import CannotCheck, unexpected
 from checker.known import KnownFinding, read_known
 from checker.progress import Notify, Progress
 from checker.verdict import Verdict
@@ -19,7 +19,8 @@ from tracegen.cli.options import CORES, AsJson, Runs, parse_faults, parse_option
 from tracegen.cli.run import exit_with
 from tracegen.cli.s3 import parse_target
 from tracegen.core.calling import run_interruptibly
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted, with_environment
 from tracegen.core.run_paths import new_run
 from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.clients import open_application
@@ -114,7 +115,6 @@ def app_command(
     runs: Runs = RUNS,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
-    is_strict: Strict = False,
 ) -> None:
     """Find the bugs of an application that keeps its state in S3.
 
@@ -151,7 +151,7 @@ def app_command(
                 notify=progress.notify,
             )
         )
-    exit_with(verdict, as_json, is_verbose, is_strict)
+    exit_with(verdict, as_json, is_verbose)
 
 
 async def check_application(
@@ -193,6 +193,7 @@ async def check_application(
     given = [("--set", redacted(f"{name}={value}", options)) for name, value in options.items()]
     others = [("--python", python or ""), ("--endpoint", endpoint or ""), ("--region", other_region or "")]
     command = ["tracegen", "app", str(description), *(word for pair in given + others if pair[1] for word in pair)]
+    hidden = {**options, "--keys secret": (keys or "").rpartition(":")[2]}
     try:
         settings = SearchSettings(
             selection,
@@ -207,10 +208,14 @@ async def check_application(
         target = parse_target([endpoint] if endpoint else [], None, region, keys)
         store = S3Endpoint(target.urls) if endpoint else load(LOCAL_STORE)
         async with open_application(description, options, python, notify) as application:
+            hidden |= application.description.settings
             run_paths = new_run(runs, application.description.name)
             return await run_application(application, settings, store, target, run_paths, command, notify)
-    except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:
-        raise HarnessError(redacted(str(error), options)) from None
+    except Exception as error:
+        is_expected = isinstance(error, HarnessError | CannotCheck | OSError | BotoCoreError | ClientError)
+        raise HarnessError(
+            redacted(str(error) if is_expected else unexpected(error), with_environment(hidden))
+        ) from None
 
 
 def _parse_shard(text: str) -> Shard:

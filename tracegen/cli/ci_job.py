@@ -3,8 +3,7 @@
     python -P -m tracegen.cli.ci_job "checker verify runs/ci" REPORTS
 
 However the command ends, the directory REPORTS gets a JUnit file and a summary in Markdown, which is also appended to
-$GITHUB_STEP_SUMMARY. The exit code is the command's, but never 0 without a verdict. The command runs with --strict,
-unless it has --no-strict.
+$GITHUB_STEP_SUMMARY, and names the job's TLC. The exit code is the command's, but never 0 without a verdict.
 """
 
 import os
@@ -13,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import textwrap
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +20,7 @@ from checker.errors import CannotCheck
 from checker.report import JUNIT_FILE, as_junit
 from checker.report.summary import NO_NEW_FINDING
 from checker.terminal import echo, printable
+from checker.tla import installation, tlc
 from checker.untrusted import replace_file, require_no_link
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict, run_check
 
@@ -42,9 +43,10 @@ def run_job(command: str, reports: Path) -> int:
     junit.unlink(missing_ok=True)
     earlier = set(reports.glob(f"*/{JUNIT_FILE}"))
     try:
-        exit_code, output, errors = _execute(_arguments(command, reports))
+        exit_code, output, errors = _execute(arguments := _arguments(command, reports))
+        about_tlc = _about_tlc(arguments)
     except ValueError as error:
-        exit_code, output, errors = UNCHECKED, "", f"the command is {command!r}: {error}"
+        exit_code, output, errors, about_tlc = UNCHECKED, "", f"the command is {command!r}: {error}", ""
         echo(errors, err=True)
     for of_run in set(reports.glob(f"*/{JUNIT_FILE}")) - earlier:
         replace_file(junit, of_run.read_bytes())
@@ -55,7 +57,7 @@ def run_job(command: str, reports: Path) -> int:
         exit_code = exit_code or UNCHECKED
     if exit_code == ACCEPTED and NO_NEW_FINDING in output.rstrip().rpartition("\n")[2]:
         verdict = NO_NEW_FINDING.lower()
-    summary = _markdown(verdict or "could not check", text)
+    summary = _markdown(verdict or "could not check", f"{text.rstrip()}\n\n{printable(about_tlc)}")
     replace_file(reports / SUMMARY, summary.encode())
     if name := os.environ.get("GITHUB_STEP_SUMMARY"):
         with open(name, "a", encoding="utf-8") as file:
@@ -66,9 +68,9 @@ def run_job(command: str, reports: Path) -> int:
 def _arguments(command: str, reports: Path) -> list[str]:
     match words := shlex.split(command):
         case ["checker", "verify", *_]:
-            return [*words[:2], "--strict", *words[2:], f"--out={reports}"]
+            return [*words, f"--out={reports}"]
         case ["tracegen", "run" | "search" | "app", *_]:
-            return [*words[:2], "--strict", *words[2:], f"--runs={reports}"]
+            return [*words, f"--runs={reports}"]
     raise ValueError("it must begin with `checker verify`, `tracegen run`, `tracegen search` or `tracegen app`")
 
 
@@ -77,9 +79,9 @@ def _execute(arguments: list[str]) -> tuple[int, str, str]:
 
     Both streams are also printed. Standard error is printed at once, because it shows progress.
     """
-    with tempfile.TemporaryFile("w+", errors="replace") as file:
+    with tempfile.TemporaryFile("w+", errors="backslashreplace") as file:
         command, errors = [sys.executable, "-P", "-m", *arguments], []
-        with subprocess.Popen(command, stdout=file, stderr=subprocess.PIPE, text=True, errors="replace") as process:
+        with subprocess.Popen(command, stdout=file, stderr=subprocess.PIPE, errors="backslashreplace") as process:
             for line in process.stderr or ():
                 echo(line.rstrip(), err=True)
                 errors.append(line)
@@ -87,6 +89,19 @@ def _execute(arguments: list[str]) -> tuple[int, str, str]:
         output = file.read()
     echo(output.rstrip())
     return process.returncode, output, "".join(errors)
+
+
+def _about_tlc(arguments: list[str]) -> str:
+    """Return the version and the checksums of the TLC that a command line uses, or "" if it has none that works."""
+    words = [part for word in arguments for part in word.split("=", 1)]
+    named = [Path(value) for option, value in pairwise(words) if option == "--tlc-jar"]
+    try:
+        tool = tlc.locate(named[-1] if named else None)
+    except CannotCheck:  # a command that needs TLC has reported that itself
+        return ""
+    origin = f"locked by {installation.LOCK_FILE}" if installation.lock_file() else f"{tool.origin}, not locked"
+    jars = (f"{jar.name}: SHA-256 {installation.sha256_of(jar)}" for jar in (tool.jar, tool.community) if jar)
+    return "\n".join((f"The TLC of this job: {tool.release.version} ({origin})", *jars))
 
 
 def _markdown(verdict: str, text: str) -> str:

@@ -3,9 +3,10 @@
 Example: tracegen demo
 """
 
+import sys
 from typing import Final
 
-from checker.cli.program import ExitCodes, program
+from checker.cli.program import ExitCodes, program, run_program
 from checker.errors import CannotCheck
 from tracegen.cli.commands import plugin_commands
 from tracegen.core.errors import HarnessError
@@ -92,5 +93,18 @@ def _admit(command: str) -> None:
         require_linux(f"`tracegen {command}`")
 
 
+def _described(error: object) -> str:
+    """Return the message for an error, without the secrets on the command line and in the environment."""
+    from tracegen.core.redaction import redacted, with_environment  # lazy import: see program.py
+
+    options = dict(word.removeprefix("--set=").partition("=")[::2] for word in sys.argv[1:])
+    return f"tracegen: {redacted(str(error), with_environment(options))}"
+
+
 _add_plugin_commands()
-app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError, CannotCheck), "tracegen: {}".format, _admit)
+app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError, CannotCheck), _described, _admit)
+
+
+def main() -> None:
+    """Run the command `tracegen`. An unexpected exception ends it with exit code 2."""
+    run_program(app, "tracegen", _described)

@@ -7,6 +7,8 @@ from typing import Annotated, Final
 
 import typer
 
+from checker.errors import CannotCheck
+from checker.text import read_text
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import OVERLAP_MAX
 
@@ -82,20 +84,26 @@ Trusted = Annotated[
 def parse_options(assignments: list[str] | None, mutants: list[str] | None = None) -> dict[str, str]:
     """Return a plug-in's options by name, from the values of `--set NAME=VALUE` and `--mutant`.
 
-    The mutants become the option "mutant", one on each line. Raises HarnessError if an assignment has no "=".
+    The mutants become the option "mutant", one on each line. Raises HarnessError if an assignment has no "=", or
+    if an option is given two values.
     """
+    options = {"mutant": "\n".join(mutants)} if mutants else {}
     for each in assignments or ():
-        if "=" not in each:
-            raise HarnessError(f"--set is {each!r}; use NAME=VALUE")
-    options = dict(each.split("=", 1) for each in assignments or ())
-    if mutants:
-        options["mutant"] = "\n".join(mutants)
+        name, equals, value = each.partition("=")
+        if not equals:
+            raise HarnessError("a value of --set has no '='; use NAME=VALUE")
+        if options.setdefault(name, value) != value:
+            raise HarnessError(f"the option {name} is given two values, but only one can be tested; leave one out")
     return options
 
 
 def parse_faults(text: str | None) -> list[str] | None:
     """Split the value of `--faults` into names. Return [] for "none", and None if the option was not given."""
-    return None if text is None else [kind for kind in text.replace(",", " ").split() if kind != "none"]
+    if text is None:
+        return None
+    if not (kinds := text.replace(",", " ").split()):  # as from a variable that is not set
+        raise HarnessError("the list after --faults or --when is empty; name some, or write none")
+    return [kind for kind in kinds if kind != "none"]
 
 
 def parse_seeds(text: str | None) -> tuple[int, ...]:
@@ -122,9 +130,9 @@ def read_seeds(file: Path) -> tuple[int, ...]:
     Raises HarnessError if the file is unreadable, empty, too long, or not a list of numbers.
     """
     try:
-        words = file.read_bytes().split()
-    except OSError as error:
-        raise HarnessError(f"{file} cannot be read: {error.strerror}; `tracegen sim --rank FILE` writes one") from None
-    if not 0 < len(words) <= SEEDS_MAX or not all(re.fullmatch(rb"\d{1,9}", word) for word in words):
+        words = read_text(file).split()
+    except CannotCheck as error:
+        raise HarnessError(f"{error}; `tracegen sim --rank FILE` writes one") from None
+    if not 0 < len(words) <= SEEDS_MAX or not all(re.fullmatch(r"[0-9]{1,9}", word) for word in words):
         raise HarnessError(f"{file} is not a list of seeds; write 1 to {SEEDS_MAX:,} numbers, one on each line")
     return tuple(dict.fromkeys(map(int, words)))

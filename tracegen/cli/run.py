@@ -10,8 +10,8 @@ from typing import Annotated, Any, Final, NoReturn
 
 import typer
 
-from checker.cli.options import KnownFile, Strict, Verbose
-from checker.errors import CannotCheck
+from checker.cli.options import KnownFile, Verbose
+from checker.errors import CannotCheck, unexpected
 from checker.history import read_history
 from checker.known import KnownFinding, read_known
 from checker.progress import Notify, Progress
@@ -36,7 +36,8 @@ from tracegen.cli.options import (
     parse_options,
 )
 from tracegen.core.calling import run_interruptibly
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import erasing_secrets, redacted, with_environment
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import OVERLAP_MAX, Scenario
 from tracegen.core.system import System
@@ -76,7 +77,6 @@ def run_command(
     known: KnownFile = None,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
-    is_strict: Strict = False,
     faults: Annotated[
         str | None,
         _rotation_option(
@@ -149,9 +149,10 @@ def run_command(
     run_paths = RunPaths(out) if out else new_run(runs, f"{found.name}-{found.seed}")
     if checks:
         verdict = checked_run(loaded, found, run_paths, backend=backend, keep=keep, known=read_known(known))
-        exit_with(verdict, as_json, is_verbose, is_strict)
-    with _running(loaded, found) as notify:
-        report = run_interruptibly(record(loaded, found, run_paths, backend=backend, keep=keep, notify=notify))
+        exit_with(verdict, as_json, is_verbose)
+    with _running(loaded, found) as notify, erasing_secrets(run_paths, loaded.options):
+        run_interruptibly(record(loaded, found, run_paths, backend=backend, keep=keep, notify=notify))
+    report = read_report(run_paths)
     if as_json:
         echo_json(report)
     else:
@@ -159,6 +160,7 @@ def run_command(
         if is_verbose:
             echo(describe_times(report.stages))
         echo(summary_line("run", str(run_paths.root)))
+        echo(summary_line("verdict", "none: with --no-check, the history and the traces were only recorded"))
     raise typer.Exit(UNCHECKED if report.inadequate else REFUSED if report.problems else ACCEPTED)
 
 
@@ -218,7 +220,7 @@ def checked_run(
         )
 
 
-def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool, is_strict: bool = False) -> NoReturn:
+def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool) -> NoReturn:
     """Print the verdict of a run, and exit with its code."""
     if as_json:
         echo_json(verdict)
@@ -229,16 +231,16 @@ def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool, is_strict: bool
             echo("\n".join([*describe_run(report), describe_times(report.stages | {"check": verdict.stages["total"]})]))
         history, run_file = read_history(run_paths.root), RunFile.read(run_paths.root)
         echo_verdict(verdict, history, run_file, run_paths.html, is_verbose=is_verbose)
-    raise typer.Exit(verdict.scope.exit_code(verdict.exit_code, is_strict))
+    raise typer.Exit(verdict.exit_code)
 
 
 @contextmanager
 def _running(system: System, scenario: Scenario) -> Iterator[Notify]:
-    """Yield a function that shows progress, and re-raise expected errors as HarnessError without secrets."""
+    """Yield a function that shows progress, and re-raise any error as HarnessError without secrets."""
     try:
         with Progress(scenario.name) as progress:
             yield progress.notify
-    except (HarnessError, CannotCheck, OSError) as error:
-        raise HarnessError(
-            redacted("\n".join([str(error), *getattr(error, "__notes__", ())]), system.options)
-        ) from None
+    except (Exception, SystemExit) as error:
+        text = str(error) if isinstance(error, HarnessError | CannotCheck | OSError) else unexpected(error)
+        text = "\n".join([text, *getattr(error, "__notes__", ())])
+        raise HarnessError(redacted(text, with_environment(system.options))) from None

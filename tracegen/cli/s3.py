@@ -20,7 +20,8 @@ from checker.report import as_junit
 from checker.tla import tlc
 from tracegen.cli.options import AsJson, Files, Overlap, Runs, parse_faults, parse_options
 from tracegen.cli.run import checked_run, exit_with
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import new_run
 from tracegen.core.scenario import Rotation
 from tracegen.systems.loading import default_scenario, load

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from checker.cli.options import KnownFile, Strict
+from checker.cli.options import KnownFile
 from checker.known import read_known
 from checker.progress import Progress
 from checker.scope import counted
@@ -120,7 +120,6 @@ def search_command(
     cluster: DaskAddress = None,
     metrics: Metrics = "",
     as_json: AsJson = False,
-    is_strict: Strict = False,
     minutes: Minutes = None,
     cpu_minutes: CpuMinutes = None,
     max_runs: MaxRuns = None,
@@ -169,7 +168,7 @@ def search_command(
         echo_json(report)
     else:
         echo(report.as_text())
-    raise typer.Exit(report.scope.exit_code(report.verdict().exit_code, is_strict))
+    raise typer.Exit(report.verdict().exit_code)
 
 
 def _with_progress(search: Search, limits: Limits, shrinks: bool | None, metrics_address: str) -> SearchReport:

@@ -18,8 +18,9 @@ from checker.history import Operation
 from checker.report.summary import frequent_errors
 from tracegen.core.calling import CALL_S, call, describe, together
 from tracegen.core.cluster import PluginCluster
-from tracegen.core.errors import HarnessError, NotRecovered, redacted
+from tracegen.core.errors import HarnessError, NotRecovered
 from tracegen.core.recovery import RECOVERY_FACTOR, Recovery
+from tracegen.core.redaction import redacted
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import Call, Client, ClientSession, Generator, Refused, System
 from tracegen.core.workload import LoadPhase, RunContext, Workload
@@ -154,6 +155,10 @@ class ClientWorkload(Workload):
             elif operation.argument is not None:
                 self._loop.call_soon_threadsafe(self.context.recorder.write_begins, operation.node)
 
+    def notify(self, progress: str) -> None:
+        """Report a line of progress from a client's thread."""
+        self._loop.call_soon_threadsafe(self.context.notify, progress)
+
     def inadequacies(self) -> list[str]:
         """Return a message for each function that was tried but never succeeded, with its most frequent error."""
         operations = list(self.operations.values())
@@ -248,6 +253,7 @@ class _Session:
             if ended.outcome == "unknown" and not is_repeatable:
                 raise HarnessError(f"{ended.node} fails although no fault is active: {ended}")
             recovery.check(f"a node served no {function}", f"{node}, {ended}", load.node_served_us.get(node, 0))
+            load.notify(f"retrying a {function} at {node}: {ended.error or ended.outcome}")
         cluster.notes |= recovery.notes(node)
         return ended
 
@@ -279,6 +285,8 @@ class _Session:
 def _as_json(value: object) -> Any:
     """Return a copy of a value as it would be read back from JSON. Raise `HarnessError` if it cannot be encoded."""
     try:
-        return json.loads(json.dumps(value, allow_nan=False))
+        return json.loads(json.dumps(value, allow_nan=False, ensure_ascii=False).encode())
+    except UnicodeEncodeError:
+        raise HarnessError(f"{value!r:.100} has bytes that are not UTF-8; return them in Base64") from None
     except (TypeError, ValueError) as error:
         raise HarnessError(f"{value!r:.100} cannot be recorded ({error}); use numbers, strings, lists, dicts") from None

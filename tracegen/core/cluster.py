@@ -10,6 +10,7 @@ import zlib
 from abc import abstractmethod
 from collections import Counter
 from collections.abc import Awaitable, Collection, Iterable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Literal, Protocol, runtime_checkable
 
@@ -380,7 +381,7 @@ class Cluster(Protocol):
         ...
 
     def unexpected_deaths(self) -> list[str]:
-        """Return a message for each node that ended without being asked to, with its last log lines."""
+        """Return a message, with the last log lines, for each time that a node ended and no fault explains it."""
         ...
 
     def versions(self) -> dict[str, str]:
@@ -418,6 +419,13 @@ class PluginCluster(Cluster):
     @abstractmethod
     def is_bypassed(self, links: Collection[Link]) -> bool:
         """Return whether no node has ever used any of these links, so that breaking them tests nothing."""
+
+    @abstractmethod
+    def may_end(self, nodes: Collection[str], fault: str) -> AbstractContextManager[None]:
+        """Return a context for a fault that may make its targets exit. Such an exit is a note instead of a crash.
+
+        `nodes` may grow while the context lasts. A system that sets `exits_cleanly` has promised to survive the fault.
+        """
 
     def lost_packets(self, links: Collection[Link]) -> int | None:
         """Return the number of packets that these links' current filter rules have stopped, or None without filters."""

@@ -38,7 +38,10 @@ class Control:
         self.for_s = for_s
         """The planned duration of the fault, in seconds. It is only advice, and is not enforced."""
         self.hit: set[str] = set()
-        """The names of the nodes that the fault has acted on. The harness reports and repairs these."""
+        """The names of the nodes that the fault has acted on. The harness reports and repairs these.
+
+        Add a node before the fault ends it by other means than this class, or its exit counts as a crash.
+        """
         self.is_interrupted = False
         """Whether the run is ending early. Then `until` gives up, so undo the fault in a `finally` block."""
         self._cluster = cluster

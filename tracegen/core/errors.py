@@ -1,16 +1,7 @@
 """Errors of the harness itself. Each message gives the cause, the value seen, and what to do, but never a password."""
 
-import json
-import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
-from urllib.parse import quote
-
-_SECRET_NAME: Final = re.compile("password|secret|token(?!s)|api_?key", re.IGNORECASE)
-MASK: Final = "***"
-_URL_PASSWORD: Final = re.compile(r"(://[^\s:/@]*:)(?!\d+/)[^\s]{1,200}@")
-_SETTING: Final = re.compile(r"\b((?:password|passwd|pwd)=)(?:'[^']*'|[^\s&;'\"]+)", re.IGNORECASE)
 
 
 class HarnessError(Exception):
@@ -68,16 +59,3 @@ def importing(extra: str, scenario: str) -> Iterator[None]:
         yield
     except ModuleNotFoundError as error:
         raise HarnessError(f"{scenario} needs {error.name}, which is missing; pip install 'amberio[{extra}]'") from None
-
-
-def redacted(text: str, options: Mapping[str, str]) -> str:
-    """Return the text with secrets replaced by "***".
-
-    Secrets are the passwords in URLs and connection strings, and the values of those `options` whose names contain
-    "password", "secret", "token" or "api_key". Such values are also found in their JSON, Python and URL encodings.
-    """
-    secrets = [str(value) for name, value in options.items() if value and _SECRET_NAME.search(name)]
-    encoded = {form for each in secrets for form in (each, json.dumps(each)[1:-1], repr(each)[1:-1], quote(each, ""))}
-    for secret in sorted(encoded, key=len, reverse=True):
-        text = text.replace(secret, MASK)
-    return _SETTING.sub(r"\1***", _URL_PASSWORD.sub(r"\1***@", text))

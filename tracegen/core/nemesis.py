@@ -194,6 +194,8 @@ class Nemesis(Generic[C]):
     """Whether the fault destroys a node's data, so that two such faults on different nodes may leave no copy."""
     stops_nodes: ClassVar[bool] = False
     """Whether the fault stops or pauses its targets for a while."""
+    may_end_nodes: ClassVar[bool] = False
+    """Whether a correct node may react to the fault by exiting."""
     needs_peers: ClassVar[bool] = True
     """Whether a fault that breaks links can prove its effect only while all nodes on those links are running."""
     needs_writes: ClassVar[bool] = False

@@ -23,6 +23,14 @@ class RunPaths:
         return self.root / "traces"
 
     @property
+    def homes(self) -> Path:
+        return self.root / "config"
+
+    @property
+    def logs(self) -> Path:
+        return self.root / "logs"
+
+    @property
     def disks(self) -> Path:
         return self.root / "disks"
 
@@ -89,15 +97,15 @@ class RunPaths:
 
     def home(self, node: str) -> Path:
         """Return a node's working directory, which holds its configuration."""
-        return self.root / "config" / node
+        return self.homes / node
 
     def log(self, node: str) -> Path:
-        return self.root / "logs" / f"{node}.log"
+        return self.logs / f"{node}.log"
 
     def make(self) -> None:
         """Create the run's directory with its subdirectories for traces, disks, configuration and logs."""
-        for directory in ("traces", "disks", "config", "logs"):
-            (self.root / directory).mkdir(parents=True, exist_ok=True)
+        for directory in (self.traces, self.disks, self.homes, self.logs):
+            directory.mkdir(parents=True, exist_ok=True)
 
 
 def new_run(runs: Path, name: str) -> RunPaths:
@@ -112,7 +120,7 @@ def new_run(runs: Path, name: str) -> RunPaths:
 def last_lines(log: Path) -> str:
     """Return the end of a log as indented lines to append to a message, or "" if the log cannot be read."""
     try:
-        lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
+        lines = log.read_text(encoding="utf-8", errors="backslashreplace").splitlines()
     except OSError:
         return ""
     return "".join(f"\n    {line[:LINE_CHARACTERS]}" for line in lines[-LOG_LINES:])

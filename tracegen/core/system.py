@@ -335,7 +335,8 @@ class System:
     exits_cleanly: bool = False
     """Whether nodes promise always to start, never to exit unasked, and to exit with 0 when asked to stop.
 
-    If true, a run in which a node breaks this promise is refused.
+    If true, a run in which a node breaks this promise is refused. Otherwise a node may exit while it starts, and under
+    a fault such as a full disk. Any other exit refuses the run in either case.
     """
     probe_path: str | None = None
     """An HTTP path that nodes serve on their first port, with which the harness probes links end to end.

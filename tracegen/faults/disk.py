@@ -151,7 +151,7 @@ class DiskFull(Nemesis[WithDisks[FillableDisk]]):
     predicate = "has a full disk"
     needs = Capability.FILLABLE_DISK
     parameters = ("free_bytes", "when")
-    needs_writes = True
+    needs_writes = may_end_nodes = True
 
     async def inject(self) -> None:
         for node in self.nodes:

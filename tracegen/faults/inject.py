@@ -85,7 +85,12 @@ async def inject(
     notify(spec.nemesis if own else f"{spec.nemesis} {', '.join(hit)}")
     start_us = recorder.clock.now_us()
     placed_us = triggers.placed_us if triggers else {}
-    with triggers.active(fault, hit) if triggers else nullcontext() as nemesis.cut_short:
+    with (
+        triggers.active(fault, hit) if triggers else nullcontext() as nemesis.cut_short,
+        cluster.may_end(hit, fault.name)
+        if nemesis.may_end_nodes and isinstance(cluster, PluginCluster)
+        else nullcontext(),
+    ):
         effect, problem = await inject_and_heal(
             nemesis, fault, timetable, lambda: placed_us.update({fault.name: recorder.clock.now_us()})
         )
@@ -122,7 +127,8 @@ class PluginFault(Nemesis[PluginCluster]):
         control = Control(self.cluster, self.recorder, random.Random(self.seed), self.spec.for_s, self.timeout_s)
         calling = asyncio.create_task(call(self.function, control))
         try:
-            evidence = await asyncio.shield(calling)
+            with self.cluster.may_end(control.hit, self.spec.nemesis):
+                evidence = await asyncio.shield(calling)
         except asyncio.CancelledError:
             # Only the function can undo what it has done to a system that runs elsewhere.
             self.notify("waiting for the fault's repair; interrupt again to skip it")

@@ -40,7 +40,7 @@ class MembershipChange(Nemesis[WithMembership]):
     name = "membership"
     predicate = "is removed from the cluster, and replaced"
     needs = Capability.MEMBERSHIP
-    is_one_shot = is_exclusive = stops_nodes = True
+    is_one_shot = is_exclusive = stops_nodes = may_end_nodes = True
 
     async def inject(self) -> None:
         cluster, system = self.cluster, self.cluster.system

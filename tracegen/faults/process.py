@@ -163,6 +163,7 @@ class MemoryLimit(Nemesis[WithMemory]):
     predicate = "runs short of memory"
     needs = Capability.MEMORY
     parameters = ("free_bytes", "when")
+    may_end_nodes = True
 
     async def inject(self) -> None:
         for node in self.nodes:

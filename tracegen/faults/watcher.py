@@ -122,7 +122,7 @@ class EventWatcher:
 
     def _converted(self, node: Node, line: bytes) -> Record:
         try:
-            return dict(self._system.event(node, line.decode("utf-8", "replace").removesuffix("\r")) or {})
+            return dict(self._system.event(node, line.decode("utf-8", "surrogateescape").removesuffix("\r")) or {})
         except Exception as error:  # the plug-in's code
             raise HarnessError(f"event raised {describe(error)}") from None
 

@@ -24,7 +24,8 @@ from checker.run_file import RUN_FORMAT, RunFile
 from checker.session import Session
 from checker.verdict import TRACE, Check, Setup, Verdict, run_check
 from tracegen.core.calling import call
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted, redacted_verdict
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import Generator, Node, System
@@ -46,7 +47,7 @@ async def check(
     """Run the checkers on a recorded run, write the reports into its directory, and return the combined verdict.
 
     The verdict includes the problems in run.json. `options` are the system's options; their secrets are masked in
-    quoted log lines. The findings in `known` do not refuse the run. If the run has a verdict already, and no new
+    the verdict. The findings in `known` do not refuse the run. If the run has a verdict already, and no new
     one is reached, the reports go to its folder `rechecked`.
     """
     start_s, report, has_verdict = time.monotonic(), read_report(run_paths), run_paths.verdict.exists()
@@ -55,14 +56,15 @@ async def check(
         verdict = verdict.extended(*other.checks, notes=other.notes, about=other.about)
     if not report.manifest:  # or `checker verify` has read the report
         about = {} if verdict.coverage else {**report.options, "system": report.system, "seed": str(report.seed)}
-        notes = [*report.crashes, *report.unchecked]
+        problems = [*(each for each in report.crashes if each not in report.problems), *report.problems]
         verdict = verdict.extended(
-            run_check(report.problems, report.inadequate, report.served_until_us or 0), notes=notes, about=about
+            run_check(problems, report.inadequate, report.served_until_us or 0), notes=report.unchecked, about=about
         )
     stages = verdict.stages | {"total": round(time.monotonic() - start_s, 3)}
     checks = [with_logs(each, run_paths, report.epoch_ms_at_zero_us, options) for each in verdict.checks]
     setup = Setup(report.command, report.options, report.seed, report.versions)
     verdict = replace(verdict, run=str(run_paths.root), checks=checks, setup=setup, stages=stages)
+    verdict = redacted_verdict(verdict, options)
     verdict = tolerating(verdict, known, read_faults(run_paths)) if known else verdict
     save(verdict, run_paths, has_verdict=has_verdict)
     return verdict
@@ -98,7 +100,9 @@ def plugin_checkers(
 
     async def check_model(run_paths: RunPaths) -> Verdict:
         history = read_history(run_paths.root)
-        found = await call(check_history, model, history, scenario.clients.check_timeout_s, timeout_s=None)
+        has_ended_early = read_report(run_paths).served_until_us is not None  # which explains the missing reads
+        checked = partial(check_history, trusts_workload=has_ended_early)
+        found = await call(checked, model, history, scenario.clients.check_timeout_s, timeout_s=None)
         hint = "a fault near an anomaly need not be its cause; try again with --faults none"
         return Verdict(
             checks=[replace(found, reasons=[redacted(reason, system.options) for reason in found.reasons])],
@@ -141,7 +145,7 @@ def _extract_events(system: System, node: Node) -> None:
     """Write the events in a node's log, if there are any, to a trace of its own."""
     if not node.log.exists():
         return
-    with node.log.open(encoding="utf-8", errors="replace") as log:
+    with node.log.open(encoding="utf-8", errors="surrogateescape") as log:
         found = (system.event(node, line[:-1]) for line in log if line.endswith("\n"))  # a kill may cut the last short
         lines = [msgspec.json.encode(event) + b"\n" for event in found if event is not None]
     if lines:
@@ -159,6 +163,7 @@ async def verify(run_paths: RunPaths, *options: str) -> Verdict:
     """
     process = await asyncio.create_subprocess_exec(
         sys.executable,
+        "-P",  # the working directory may have a checker.py of the user's
         "-m",
         "checker",
         "verify",
@@ -189,7 +194,7 @@ async def verify(run_paths: RunPaths, *options: str) -> Verdict:
     try:
         return msgspec.json.decode(output, type=Verdict)
     except msgspec.DecodeError as error:
-        text = (output + errors).decode("utf-8", "replace")
+        text = (output + errors).decode("utf-8", "backslashreplace")
         raise HarnessError(
             f"the checker left no verdict on {run_paths.root} ({error}); its output:\n{text.strip()}"
         ) from None

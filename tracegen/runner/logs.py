@@ -16,8 +16,8 @@ import msgspec
 from msgspec.structs import replace
 
 from checker.verdict import Anomaly, Check, LogLine
-from tracegen.core.errors import redacted
 from tracegen.core.history import RunClock
+from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import LINE_CHARACTERS, RunPaths
 
 SAMPLE_EVERY_S: Final = 0.1
@@ -143,4 +143,4 @@ def _lines(file: BinaryIO, start: int, end: int) -> Iterator[tuple[int, str]]:
     if start > 0 and len(file.readline(LINE_BYTES_MAX)) == LINE_BYTES_MAX:
         return
     while (offset := file.tell()) < end and (line := file.readline(LINE_BYTES_MAX)).endswith(b"\n"):
-        yield offset, _COLOUR.sub(b"", line).decode("utf-8", "replace").rstrip()
+        yield offset, _COLOUR.sub(b"", line).decode("utf-8", "backslashreplace").rstrip()

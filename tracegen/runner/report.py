@@ -12,7 +12,9 @@ from checker.history import Fault, History
 from checker.operations import describe_outcomes
 from checker.report.summary import summary_line
 from checker.run_file import require_known_formats
-from tracegen.core.errors import HarnessError, redacted
+from checker.scope import counted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths
 
 OPERATIONS_MIN: Final = 50
@@ -36,8 +38,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
         load_from_us: The time at which the clients began, on the run's clock.
         stopped: The nodes that were asked to stop at the end, and did so cleanly.
         clients: The number of each client's last operation.
-        crashes: Messages about nodes that ended by themselves. They are problems only if `System.exits_cleanly` is
-            true.
+        crashes: Messages about nodes that ended by themselves. Each refuses the run, even if `problems` lacks it.
         served_until_us: The last time at which a system that has not recovered was seen to serve.
         injected: The faults that took effect on real nodes, as entries of `[[faults]]` with their actual times and
             targets. A fault at a trace event keeps its trigger, and is moved to a slightly earlier time.
@@ -127,7 +128,7 @@ def reasons_against(evidence: RunEvidence) -> list[str]:
             reasons.append(f"{injection.name} had no effect: {injection.detail}")
         elif (injection.overlapping or 0) < evidence.overlapping_min and injection.name not in evidence.cut_short:
             reasons.append(
-                f"{injection.name} overlapped only {injection.overlapping} operations of clients; "
+                f"{injection.name} overlapped only {counted(injection.overlapping or 0, 'operation')} of clients; "
                 f"{evidence.overlapping_min} at least"
             )
     total = sum(evidence.outcomes.values())

@@ -8,7 +8,7 @@ import asyncio
 import pkgutil
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from typing import Final
 
@@ -25,8 +25,9 @@ from tracegen.clients.generators import chosen_generator
 from tracegen.clients.load import ClientWorkload
 from tracegen.core.calling import call, together
 from tracegen.core.cluster import Cluster, PluginCluster
-from tracegen.core.errors import HarnessError, NotRecovered, RunAborted, redacted
+from tracegen.core.errors import HarnessError, NotRecovered, RunAborted
 from tracegen.core.history import Recorder, RunClock
+from tracegen.core.redaction import erasing_secrets, redacted
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
@@ -56,6 +57,7 @@ async def run(
     keep: bool = False,
     notify: Notify = lambda _: None,
     known: Sequence[KnownFinding] = (),
+    secrets: Mapping[str, str] | None = None,
 ) -> Verdict:
     """Execute a scenario, check the run, write its reports into `run_paths`, and return the verdict.
 
@@ -67,15 +69,17 @@ async def run(
         keep: Whether to keep the nodes' data directories after the run.
         notify: A function that receives lines of progress.
         known: The findings that do not refuse the run.
+        secrets: Further options, besides the system's, whose secrets are erased from the directory and the verdict.
 
     Raises:
         HarnessError: The run cannot begin, or a checker left no verdict.
     """
-    suite = suite or suite_of(system, scenario)
-    with suppress(RunAborted):
-        await record(system, scenario, run_paths, suite=suite, backend=backend, keep=keep, notify=notify)
-    notify("checking")
-    return await check(suite.checkers, run_paths, system.options, known)
+    suite, options = suite or suite_of(system, scenario), {**system.options, **(secrets or {})}
+    with erasing_secrets(run_paths, options):
+        with suppress(RunAborted):
+            await record(system, scenario, run_paths, suite=suite, backend=backend, keep=keep, notify=notify)
+        notify("checking")
+        return await check(suite.checkers, run_paths, options, known)
 
 
 def suite_of(system: System, scenario: Scenario, session: Session | None = None) -> Suite:
@@ -107,7 +111,8 @@ async def record(
 ) -> RunReport:
     """Execute a scenario on a backend without checking it, write the run's directory, and return its run.json.
 
-    The arguments are those of `run`. If `keep` is true, the nodes' data directories are kept.
+    The arguments are those of `run`. If `keep` is true, the nodes' data directories are kept. The caller must
+    use `erasing_secrets`, because the nodes' files may have secrets.
 
     Raises:
         HarnessError: The run cannot begin.
@@ -264,10 +269,11 @@ class _Execution:
                 self._crashes = self._cluster.unexpected_deaths()
             finally:
                 problems = await self._cluster.stop()
-        if self._system.exits_cleanly:
-            self._stopped = () if problems or self._crashes else running
-            self._problems[:0] = self._crashes  # the cause comes before its effects
-        self._problems += problems
+        if isinstance(self._cluster, PluginCluster):  # stopping may have revealed another crash
+            self._crashes = self._cluster.unexpected_deaths()
+        if self._system.exits_cleanly and not problems and not self._crashes:
+            self._stopped = running
+        self._problems = [*self._crashes, *self._problems, *problems]  # the cause comes before its effects
 
     def report(self) -> RunReport:
         recorder, scenario, options = self._recorder, self._scenario, self._system.options
@@ -316,7 +322,7 @@ class _Execution:
             planned = (
                 f" of {self._schedule.duration_s:g}" if passed_s + PROGRESS_EVERY_S < self._schedule.duration_s else ""
             )
-            load = f"load {passed_s:.0f}{planned} s, {self._recorder.operations} operations"
+            load = f"load {passed_s:.0f}{planned} s, {counted(self._recorder.operations, 'operation')}"
             self._context.notify("; ".join([load, *self._schedule.active.values()]))
             await asyncio.sleep(PROGRESS_EVERY_S)
 

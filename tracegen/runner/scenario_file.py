@@ -1,15 +1,18 @@
 """Reads and writes scenarios as TOML. A file is fully validated before anything starts, and all errors are listed."""
 
-import tomllib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, is_dataclass, replace
 from os.path import relpath
 from pathlib import Path
 from typing import Final, TypeVar
 
-from tracegen.core.errors import ScenarioError, redacted
+from checker import text
+from checker.errors import CannotCheck
+from tracegen.core.errors import ScenarioError
 from tracegen.core.nemesis import ANY_EVENT
 from tracegen.core.reading import TableReader
+from tracegen.core.redaction import redacted
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import DURATION_S_MAX, OVERLAP_MAX, Rotation, Scenario
 from tracegen.faults.registry import PRESETS, fault_table, read_fault, read_glob
 
@@ -38,13 +41,11 @@ def scenario_path(name_or_path: str, folder: Path) -> Path:
 
 
 def read_toml(path: Path) -> dict[str, object]:
-    """Parse a scenario file without validating it. Raise `ScenarioError` if it is unreadable or is not TOML."""
+    """Parse a user's TOML file without validating it. Raise `ScenarioError` if it is unreadable or is not TOML."""
     try:
-        return tomllib.loads(path.read_text(encoding="utf-8"))
-    except (OSError, UnicodeDecodeError) as error:
-        raise ScenarioError(f"{path}: cannot be read: {error}") from error
-    except tomllib.TOMLDecodeError as error:
-        raise ScenarioError(f"{path}: is not TOML: {error}") from error
+        return text.read_toml(path)
+    except CannotCheck as error:
+        raise ScenarioError(str(error)) from error
 
 
 def parse_scenario(
@@ -85,6 +86,9 @@ def parse_scenario(
 
 
 def _read_rotation(reader: TableReader, scenario: Scenario, own_faults: Collection[str]) -> Rotation:
+    # Runs of earlier releases left an empty list out.
+    if not reader.has("faults") and not RunPaths(scenario.path.parent).run.exists():
+        reader.error("faults", "is missing", "list the faults, or write faults = [] for a run without any")
     faults = reader.choices("faults", (*PRESETS, *own_faults), ROTATION_MAX)
     for_s = reader.number("for_s", Rotation.for_s, 0.1, DURATION_S_MAX)
     overlap = reader.integer("overlap", Rotation.overlap, 1, OVERLAP_MAX)
@@ -113,7 +117,7 @@ def to_toml(scenario: Scenario, preface: Sequence[str] = ()) -> str:
         "system": scenario.system,
         "options": {name: redacted(value, scenario.options) for name, value in scenario.options.items()},
         **scenario.tables(),
-        "rotation": {key: value for key, value in rotation.items() if value not in ("", ())},
+        "rotation": {key: value for key, value in rotation.items() if key == "faults" or value not in ("", ())},
     }
     lines = [f"# {line}".rstrip() for line in preface]
     tables = []

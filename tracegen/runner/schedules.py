@@ -20,8 +20,9 @@ from msgspec.structs import replace
 from checker.history import Fault
 from tracegen.core.calling import task_group, together
 from tracegen.core.cluster import PluginCluster
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import ANY_EVENT, Capability, FaultSpec
+from tracegen.core.redaction import redacted
 from tracegen.core.scenario import DURATION_S_MAX, Scenario
 from tracegen.core.system import System
 from tracegen.core.workload import RunContext, Workload

@@ -16,8 +16,9 @@ from typing import Final
 from checker.identity import Identity
 from checker.verdict import Verdict, run_check
 from tracegen.clients.generators import chosen_generator
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import Capability
+from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Rotation, Scenario
 from tracegen.core.system import System

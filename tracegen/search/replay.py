@@ -14,7 +14,8 @@ from checker.progress import Notify
 from checker.provenance.choice import require_this_release
 from checker.run_file import RunFile, require_known_formats
 from checker.verdict import Verdict, read_verdict
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System

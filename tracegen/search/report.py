@@ -99,7 +99,6 @@ class SearchReport(msgspec.Struct, kw_only=True):
     unmatched: list[Identity] = []
     errors: dict[str, RunGroup] = {}
     limits: dict[str, RunGroup] = {}
-    crashes: RunGroup = msgspec.field(default_factory=lambda: RunGroup(text="a node ended by itself"))
     faults: dict[str, int] = {}
     events: int = 0
     coverage: dict[str, dict[str, int]] = {}
@@ -133,8 +132,6 @@ class SearchReport(msgspec.Struct, kw_only=True):
             groups.append(finding := self._finding(known.example, known.reason))
             finding.unchecked_events += known.unchecked_events
             self.unmatched = [each for each in self.unmatched if each != known.identity]
-        if outcome.has_crash:
-            groups.append(self.crashes)
         if outcome.result == "unchecked":
             reason = "; ".join(verdict.reasons)
             groups.append(self.errors.setdefault(gist(reason), RunGroup(text=reason)))
@@ -261,14 +258,11 @@ class SearchReport(msgspec.Struct, kw_only=True):
             found[verdict.status],
             known_clause(verdict.known, self.events),
             f"{counted(inadequate, 'run')} tested too little to count" if inadequate else "",
-            f"{self.crashes.text} in {counted(self.crashes.runs, 'run')}, such as {self.crashes.kept[0]}"
-            if self.crashes.runs
-            else "",
             self.change.clause() if self.change else "",
             *self.gaps,
             *verdict.reasons,
         )
-        return self.scope.qualified(f"{heading(verdict)}: {'; '.join(filter(None, parts))}")
+        return f"{heading(verdict)}: {'; '.join(filter(None, parts))}"
 
 
 def _change_lines(change: ChangeCoverage) -> Iterator[str]:

@@ -18,11 +18,12 @@ from checker.verdict import RUN, Verdict
 from tracegen.backends.spawning import die_with_parent
 from tracegen.core.calling import describe, run_interruptibly
 from tracegen.core.errors import HarnessError, RunAborted
+from tracegen.core.redaction import erasing_secrets, redacted, with_environment
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
 from tracegen.runner.checking import check
-from tracegen.runner.report import read_faults, read_report
+from tracegen.runner.report import read_faults
 from tracegen.runner.run import record, suite_of
 from tracegen.search.strategy import Outcome
 from tracegen.systems.loading import load
@@ -71,20 +72,17 @@ class ScenarioRun:
             shutil.rmtree(run_paths.root, ignore_errors=True)
             try:
                 verdict, is_inadequate = run_interruptibly(self._attempt(run_paths))
-            except (HarnessError, CannotCheck, OSError) as error:
-                raise HarnessError(str(error)) from None
             except Exception as error:  # one run must not end a search of thousands
-                raise HarnessError(f"the run raised {describe(error)}") from None
+                is_expected = isinstance(error, HarnessError | CannotCheck | OSError)
+                text = str(error) if is_expected else f"the run raised {describe(error)}"
+                raise HarnessError(redacted(text, with_environment(self.options))) from None
             if not is_inadequate:
                 break
             notes.append(f"an attempt tested too little: {verdict.reasons[0]}")
         faults = Counter(each.preset or each.kind for each in read_faults(run_paths) if each.took_effect)
         may_be_inadequate = is_inadequate and not self.needs_verdict
-        has_crash = bool(read_report(run_paths).crashes)
-        outcome = Outcome(
-            self.name, verdict.extended(notes=notes), faults, _cpu_s() - began_s, may_be_inadequate, has_crash
-        )
-        if outcome.result in ("accepted", "inadequate") and not has_crash:
+        outcome = Outcome(self.name, verdict.extended(notes=notes), faults, _cpu_s() - began_s, may_be_inadequate)
+        if outcome.result in ("accepted", "inadequate"):
             shutil.rmtree(run_paths.root, ignore_errors=True)
         return outcome
 
@@ -92,12 +90,13 @@ class ScenarioRun:
         """Return a run's verdict, and whether the only thing against the run is that it has tested too little."""
         system = self.new_system()
         suite = suite_of(system, self.scenario, _session() if system.manifest else None)
-        try:
-            report = await record(system, self.scenario, run_paths, suite=suite, backend=self.backend, keep=True)
-            is_inadequate = bool(report.inadequate)
-        except RunAborted:
-            is_inadequate = False
-        verdict = await check(suite.checkers, run_paths, system.options, self.known)
+        with erasing_secrets(run_paths, system.options):
+            try:
+                report = await record(system, self.scenario, run_paths, suite=suite, backend=self.backend, keep=True)
+                is_inadequate = bool(report.inadequate)
+            except RunAborted:
+                is_inadequate = False
+            verdict = await check(suite.checkers, run_paths, system.options, self.known)
         failed = {(each.name, each.status) for each in verdict.required if each.status != "accepted"}
         return verdict, is_inadequate and failed == {(RUN, "unchecked")}
 

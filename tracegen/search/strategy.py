@@ -65,7 +65,6 @@ class Outcome:
         name: The name of the run's job, and of its directory if that was kept.
         faults: The number of faults that took effect, by kind.
         may_be_inadequate: Whether the search may succeed although this run has tested too little for a verdict.
-        has_crash: Whether a node has ended by itself. That alone is a finding only if `System.exits_cleanly` is true.
         cause: A sentence on whether the change at which the search aims has caused the run's findings.
     """
 
@@ -74,7 +73,6 @@ class Outcome:
     faults: Mapping[str, int] = field(default_factory=dict)
     cpu_s: float = 0.0
     may_be_inadequate: bool = False
-    has_crash: bool = False
     cause: str = ""
 
     @property

@@ -5,7 +5,6 @@ import re
 import signal
 import sys
 import time
-import tomllib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -17,6 +16,7 @@ import msgspec
 from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import MEMBERSHIP_HOOKS, Call, Client, Node, System
+from tracegen.runner.scenario_file import read_toml
 from tracegen.systems.templates import RequestTemplate, Variables, render
 
 
@@ -107,8 +107,8 @@ class DeclaredSystem(System):
 
     def __init__(self, name: str, file: Path, options: Mapping[str, str]) -> None:
         try:
-            self.declared = msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")), Declaration)
-        except (OSError, ValueError, msgspec.ValidationError) as error:
+            self.declared = msgspec.convert(read_toml(file), Declaration)
+        except msgspec.ValidationError as error:
             raise HarnessError(f"{file}: {error}; docs/verify/systems.md lists the keys") from None
         for key in Attributes.__struct_fields__:
             if (value := getattr(self.declared, key)) is not None:

@@ -1,5 +1,6 @@
 """Finds a plug-in: by its path, by the name of a shipped one, or by an entry point of an installed package."""
 
+import difflib
 import importlib
 import importlib.util
 import inspect
@@ -13,8 +14,9 @@ from typing import Any, Final
 
 from checker.resources import package_directory
 from tracegen.core.calling import describe
-from tracegen.core.errors import MASK, HarnessError, ScenarioError, redacted
+from tracegen.core.errors import HarnessError, ScenarioError
 from tracegen.core.nemesis import GLOB_REMEDY, Capability, is_data_glob
+from tracegen.core.redaction import MASK, redacted, with_environment
 from tracegen.core.scenario import ClientLoad, Rotation, Scenario
 from tracegen.core.system import System
 from tracegen.faults.registry import PRESETS, declaration
@@ -30,6 +32,8 @@ FILES: Final = ("system.py", "system.toml")
 DEFAULT: Final = "amberio"
 TOY: Final = HERE / "toy"
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
+_WHAT_IS_TESTED: Final = ("faults", "workloads", "manifest")
+"""The attributes whose misspelling would make a run test something else without any error."""
 
 
 def load(system: str, options: Mapping[str, str] | None = None) -> System:
@@ -54,7 +58,7 @@ def load(system: str, options: Mapping[str, str] | None = None) -> System:
         loaded.source = str(Path(system).resolve()) if _file(Path(system)) else system
     except (Exception, SystemExit) as error:
         text = str(error) if isinstance(error, HarnessError) else f"{system} cannot be loaded: {describe(error)}"
-        raise HarnessError(redacted(text, options or {})) from error
+        raise HarnessError(redacted(text, with_environment(options or {}))) from error
     return loaded
 
 
@@ -132,12 +136,18 @@ def default_scenario(
         **clients: Fields of `ClientLoad`.
 
     Raises:
-        HarnessError: `files` is invalid, or none of the faults damages files.
+        HarnessError: `files` is invalid, none of the faults damages files, or none that the plug-in declares can be
+            injected.
     """
     if files and not is_data_glob(files):
         raise HarnessError(f"--files is {files!r}; {GLOB_REMEDY}")
     if faults is None:
         faults = [kind for kind in system.faults if kind in system.own_faults() or not system.running_at]
+        if system.faults and not faults and system.faults is not System.faults:
+            raise HarnessError(
+                f"{system.name} is already running, so none of its faults ({', '.join(system.faults)}) can be "
+                "injected; give it a fault of its own, or run it with --faults none"
+            )
     if files and not any(declaration(kind).needs is Capability.FILES for kind in faults if kind in PRESETS):
         raise HarnessError("--files is for bit_flip, truncate and rollback; add one of them to --faults")
     rotation = Rotation(tuple(dict.fromkeys(faults)), fault_s, files, overlap, tuple(dict.fromkeys(when)))
@@ -197,6 +207,11 @@ def _only_system(module: ModuleType) -> type[System]:
 
 
 def _validate(system: System) -> None:
+    settings = [name for name, value in vars(type(system)).items() if isinstance(value, str | list | tuple | Path)]
+    for name in (name for name in settings if not hasattr(System, name) and name.islower() and name[0] != "_"):
+        for meant in difflib.get_close_matches(name, _WHAT_IS_TESTED, cutoff=0.8):
+            if name[0] == meant[0] and getattr(system, meant) is getattr(System, meant):
+                raise HarnessError(f"{system.name} sets `{name}` but not `{meant}`; correct the name, or set both")
     for attribute in ("nodes", "helpers", "spare_nodes", "ports", "workloads", "faults", "data_files"):
         value = getattr(system, attribute)
         if isinstance(value, str) or (not value and attribute in ("nodes", "ports", "data_files")):

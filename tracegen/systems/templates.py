@@ -20,11 +20,13 @@ from tracegen.core.system import Address, Refused
 SHOWN_CHARACTERS: Final = 200
 RESPONSE_BYTES_MAX: Final = 16 * 1024 * 1024
 Variables = Mapping[str, object]
+_EXACTLY: Final = "surrogateescape"
+"""The error handler under which different responses stay different, even if they are not UTF-8."""
 
 _JINJA: Final = jinja2.Environment(undefined=jinja2.StrictUndefined, keep_trailing_newline=True)
 _JINJA.filters.update(
-    b64encode=lambda value: base64.b64encode(str(value).encode()).decode(),
-    b64decode=lambda text: base64.b64decode(text).decode(),
+    b64encode=lambda value: base64.b64encode(str(value).encode(errors=_EXACTLY)).decode(),
+    b64decode=lambda text: base64.b64decode(text).decode(errors=_EXACTLY),
     fromjson=json.loads,
     http_date=lambda text: parsedate_to_datetime(text).timestamp(),
     int=int,  # Jinja's own turns an error message into 0, which would look like a wrong response
@@ -104,14 +106,16 @@ class RequestTemplate(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 raise Refused(f"no connection: {error}") from None
             connection.request(method, url._replace(scheme="", netloc="").geturl(), body or None, headers)
             with connection.getresponse() as response:
-                text = _body(response).decode(errors="replace").strip()
+                text = _body(response).decode(errors=_EXACTLY).strip()
         received = {name.lower(): value for name, value in response.getheaders()}
         return {"status": response.status, "text": text, "headers": received, "stderr": ""}
 
     def _command(self, variables: Variables) -> dict[str, Any]:
         command, body = [render(part, variables) for part in self.run], render(self.body, variables)
         try:
-            ended = subprocess.run(command, input=body, capture_output=True, errors="replace", timeout=self.timeout_s)
+            ended = subprocess.run(
+                command, input=body, capture_output=True, encoding="utf-8", errors=_EXACTLY, timeout=self.timeout_s
+            )
         except (FileNotFoundError, PermissionError) as error:
             raise HarnessError(f"cannot run {command[0]!r}: {error.strerror}") from None
         return {"status": ended.returncode, "text": ended.stdout.strip(), "headers": {}, "stderr": ended.stderr.strip()}

@@ -34,7 +34,7 @@ from checker.history.blocks import Guarantee
 from checker.history.model import Model, TracedRun
 from checker.operations import HISTORY_FILE, Operation
 from checker.run_file import RunFile, unstopped
-from checker.scope import Detail
+from checker.scope import Detail, counted
 from checker.verdict import HISTORY, Anomaly, Check, run_check
 
 ANOMALIES_PER_PATH_MAX: Final = 8
@@ -158,7 +158,7 @@ def limitations(operations: Sequence[ObjectOperation], responses: ResponseEvents
         yield "the history is empty, so no response was checked"
     unknown = sum(operation.outcome == "unknown" for operation in operations)
     if unknown:
-        yield f"{unknown:,} operations have an unknown outcome, so their results could not be checked"
+        yield f"{counted(unknown, 'operation')} had an unknown outcome, and so no result to check"
     returned = len(operations) - unknown
     if responses is None:
         yield f"the manifest has no [history_options], so {returned:,} responses were not looked for in the traces"

@@ -4,17 +4,25 @@ Porcupine's test data are in the last two. The format is recognised by the conte
 and jepsen.py pairs their events into operations.
 """
 
+import io
 import math
+import time
+from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
 from checker.history.formats import events, jepsen
 from checker.history.model import Model
-from checker.operations import HISTORY_FILE, History, read_history
+from checker.operations import HISTORY_FILE, History, history_lines, parse_history
+from checker.text import require_shallow
 
 JEPSEN_FILE: Final = "history.edn"
-SNIFFED_BYTES: Final = 64 * 1024
+BEGINNING_CHARS: Final = 64 * 1024
+"""The part of a file that shows whether it is in the checker's own format."""
+JEPSEN_CHARS_MAX: Final = 2**28
+"""The longest file of Jepsen's, which is held in memory whole."""
 
 
 def read_any(run_or_file: Path, model: Model, deadline_s: float = math.inf) -> tuple[History, list[str]]:
@@ -32,15 +40,25 @@ def read_any(run_or_file: Path, model: Model, deadline_s: float = math.inf) -> t
     if run_or_file.is_dir():
         is_jepsens = (run_or_file / JEPSEN_FILE).exists() and not (run_or_file / HISTORY_FILE).exists()
         file = run_or_file / (JEPSEN_FILE if is_jepsens else HISTORY_FILE)
-    if not file.is_file():
-        return read_history(run_or_file, deadline_s), []  # a pipe can be read only once
+    end_s, lines = time.monotonic() + deadline_s, history_lines(file, deadline_s)
+    beginning = _joined(lines, BEGINNING_CHARS)
+    if events.is_native(beginning):
+        return parse_history(chain(beginning.split("\n"), lines), file), []
+    text = _joined(chain([beginning], lines), JEPSEN_CHARS_MAX)
+    if len(text) > JEPSEN_CHARS_MAX:
+        raise CannotCheck(f"{file}: is longer than the limit of {JEPSEN_CHARS_MAX:,} characters")
+    if (parse := events.parser_for(text)) is events.parse_json:
+        require_shallow(text, file)  # The parser of EDN has its own count, which includes lists.
     try:
-        with file.open("rb") as opened:
-            parse = events.parser_for(opened.read(SNIFFED_BYTES).decode("utf-8-sig", errors="replace"))
-        if parse is None:
-            return read_history(file, deadline_s), []
-        return jepsen.history_of(parse(file.read_text(encoding="utf-8-sig", errors="replace")), model, deadline_s)
-    except OSError as error:
-        raise CannotCheck(f"{file}: {error.strerror}; name a history file, or a run directory that has one") from None
+        return jepsen.history_of(parse(text), model, end_s - time.monotonic())
     except events.Malformed as error:
         raise CannotCheck(f"{file}:{error.line}: {error}") from None
+
+
+def _joined(lines: Iterator[str], chars_max: int) -> str:
+    """Take lines until they end or their text is longer than `chars_max`, and return that text."""
+    text = io.StringIO()
+    text.write(next(lines))
+    while text.tell() <= chars_max and (line := next(lines, None)) is not None:
+        text.write(f"\n{line}")
+    return text.getvalue()

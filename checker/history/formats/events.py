@@ -9,17 +9,20 @@ from collections.abc import Callable, Iterator
 from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple
 
+from checker.text import NESTING_MAX
+
 _TYPES: Final = "invoke|ok|fail|info"
 _JSON: Final = re.compile(rf'\s*\[\s*\{{\s*"|\s*\{{\s*".*"type"\s*:\s*"(?:{_TYPES})"')
-_EDN: Final = re.compile(r"\s*(?:[;(\[]|#[a-zA-Z_]|\{\s*:)")
-_LOG_LINE: Final = re.compile(
-    r"^(?:.*jepsen\.(?:util|print)\S* +(?:- +)?)?(\d{1,30}|:nemesis)\s+:(\w+)\s+:(\S+)[ \t]*(.*)", re.MULTILINE
-)
+_NATIVE: Final = re.compile(r'\s*(?:\{\s*(?:"|\Z)|\Z)')
+_EDN: Final = re.compile(r"(?:[\s,(\[]|;.*)*+(?:#[a-zA-Z_]|\{\s*:|[)\]]|\Z)")
+_LOG_EVENT: Final = re.compile(r"(?<![^\s|:\]])(\d{1,30}|:nemesis)\s+:(\w+)\s+:(\S+)\s*(.*)")
+_LOG_TYPE: Final = re.compile(rf"(?<!:type)\s:(?:{_TYPES})\s+:|\d\s+:(?:{_TYPES})\s*$", re.IGNORECASE)
+"""The sign of an event anywhere in a line of a log. An event that is quoted as a map does not have it."""
+_BARE_PREFIX: Final = re.compile(r"\s*|.*jepsen\.(?:util|print)\S* +(?:- +)?")
 _BETWEEN_JSON: Final = re.compile(r"[\s,\[\]]*")
 _CLOSERS: Final = {"VECTOR_START": "]", "LIST_START": ")", "MAP_START": "}", "SET_START": "}"}
 _WITHOUT_VALUE: Final = ("TAG", "MAP_NAMESPACE_TAG", "CARET")
 _as_json: Final = json.JSONEncoder(sort_keys=True).encode
-DEPTH_MAX: Final = 100
 
 
 class Event(NamedTuple):
@@ -37,16 +40,14 @@ class Malformed(Exception):
         self.line = line
 
 
-def parser_for(beginning: str) -> Callable[[str], Iterator[Event]] | None:
-    """Return the parser for a file that starts with this text, or None if it is in none of Jepsen's formats.
+def is_native(beginning: str) -> bool:
+    """Return whether a file that starts with this text is in the checker's own format, and not in one of Jepsen's."""
+    return bool(_NATIVE.match(beginning)) and not _JSON.match(beginning)
 
-    The parser takes the whole text, and raises `Malformed` for invalid input.
-    """
-    if _JSON.match(beginning):
-        return parse_json
-    if not beginning.lstrip().startswith("{") and _LOG_LINE.search(beginning):
-        return parse_log
-    return parse_edn if _EDN.match(beginning) else None
+
+def parser_for(text: str) -> Callable[[str], Iterator[Event]]:
+    """Return the parser for the text of one of Jepsen's files. The parser raises `Malformed` for invalid input."""
+    return parse_json if _JSON.match(text) else parse_edn if _EDN.match(text) else parse_log
 
 
 def parse_json(text: str) -> Iterator[Event]:
@@ -68,26 +69,35 @@ def parse_json(text: str) -> Iterator[Event]:
 
 
 def parse_log(text: str) -> Iterator[Event]:
-    """Yield the events in Jepsen's history.txt or jepsen.log, ignoring all other lines.
+    """Yield the events in Jepsen's history.txt or jepsen.log, ignoring the lines that have no type of event.
 
-    An event's line has a process, a type, a function and a value, as in `3 :invoke :write 4`.
+    An event has a process, a type, a function and a value, as in `3 :invoke :write 4`. Any text may precede it.
 
     Raises:
-        Malformed: An event's value is missing, is not EDN, or may be incomplete because its line has no end.
+        Malformed: There is no event, a line has only a part of one or more than one, or a value is not EDN.
     """
-    lines = _Lines(text)
-    for found in _LOG_LINE.finditer(text):
+    lines, has_events = text.split("\n"), False
+    for number, line in enumerate(lines, 1):
+        found, types = _LOG_EVENT.search(line), len(_LOG_TYPE.findall(line))
+        if not (types or (found and _BARE_PREFIX.fullmatch(line, 0, found.start()))):
+            continue
+        if not found or types > 1:
+            raise Malformed(number, "this is not one whole event, as `3 :invoke :write 4` is; repair the line")
         process, kind, function, rest = found.groups()
-        line, has_value = lines.at(found.start()), kind in ("invoke", "ok")
+        has_value, has_events = kind in ("invoke", "ok"), True
         fields = {"process": int(process) if process.isdigit() else process[1:], "type": kind, "f": function}
-        if has_value and not rest.strip() and process != ":nemesis":
-            raise Malformed(line, "the value is missing; if the log was cut off here, remove the line")
-        if has_value and found.end() == len(text):
-            raise Malformed(line, "the value may be cut off; if it is complete, add a newline, or else remove the line")
+        if has_value and not rest and process != ":nemesis":
+            raise Malformed(number, "the value is missing; if the log was cut off here, remove the line")
+        if has_value and number == len(lines):
+            raise Malformed(
+                number, "the value may be cut off; if it is complete, add a newline, or else remove the line"
+            )
         try:
-            yield Event(line, fields | ({"value": _first_value(rest)} if has_value else {"error": rest.strip()}))
+            yield Event(number, fields | ({"value": _first_value(rest)} if has_value else {"error": rest.strip()}))
         except Malformed as error:
-            raise Malformed(line, str(error)) from None
+            raise Malformed(number, str(error)) from None
+    if not has_events:
+        raise Malformed(1, "this is not a history; docs/verify/histories.md describes the formats")
 
 
 def parse_edn(text: str) -> Iterator[Event]:
@@ -148,8 +158,8 @@ def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
     for kind, value, position in _tokens(text):
         if kind in _CLOSERS or kind == "DISCARD_TAG":
             opened.append(_Open(kind if kind in _CLOSERS else "", position, []))
-            if len(opened) > DEPTH_MAX:
-                raise Malformed(lines.at(position), f"values are nested more than {DEPTH_MAX} deep; is a ] missing?")
+            if len(opened) > NESTING_MAX:
+                raise Malformed(lines.at(position), f"values are nested more than {NESTING_MAX} deep; is a ] missing?")
             continue
         if kind.endswith("_END"):
             if not opened or _CLOSERS.get(opened[-1].kind) != value:
@@ -158,7 +168,9 @@ def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
             if kind == "MAP_START":
                 if len(value) % 2:
                     raise Malformed(lines.at(position), "this map has a key without a value; add it, or nil")
-                keys = (key if type(key) is str else json.dumps(key) for key in value[::2])
+                keys = [key if type(key) is str else json.dumps(key) for key in value[::2]]
+                if len(set(keys)) < len(keys):
+                    raise Malformed(lines.at(position), "this map has a key twice; keep only one")
                 value = dict(zip(keys, value[1::2], strict=True))
             elif is_unwrapped and not opened:
                 continue

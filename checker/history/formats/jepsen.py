@@ -10,8 +10,6 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from msgspec.structs import replace
-
 from checker.errors import CannotCheck
 from checker.history.formats.events import Event, Malformed
 from checker.history.model import Model, Signature
@@ -59,9 +57,6 @@ def history_of(events: Iterable[Event], model: Model, deadline_s: float = math.i
     is_keyed = "txn" not in model.functions and _has_independent_keys(calls)
     operations = [_operation(call, model, is_keyed) for call in calls]
     notes = ["each value was read as [key value], as jepsen.independent writes it"] if is_keyed else []
-    if "open" in model.functions and (opening := _opening(operations)):
-        operations.append(opening)
-        notes.append("the first read was taken for the opening balances")
     return History(operations, list(_faults(of_nemesis))), notes
 
 
@@ -158,17 +153,6 @@ def _steps(value: Any) -> Any:
     if not isinstance(value, list) or not all(isinstance(step, list) and step for step in value):
         return value
     return [[_STEPS.get(str(kind), kind), *rest] for kind, *rest in value]
-
-
-def _opening(operations: Sequence[Operation]) -> Operation | None:
-    """Return a synthetic `open` operation with the balances of a bank's first read.
-
-    Jepsen sets its bank up before the history begins. Return None if there is an `open` already, or no read.
-    """
-    if any(each.function == "open" for each in operations):
-        return None
-    first = next((each for each in operations if each.function == "read" and each.result), None)
-    return first and replace(first, id="open", function="open", argument=first.result, result=None)
 
 
 def _faults(events: Sequence[tuple[str, int]]) -> Iterator[Fault]:

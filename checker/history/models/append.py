@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Literal
 from checker.errors import CannotCheck
 from checker.history.cycles import Dependency, Isolation, cycle_name, forbidden_cycles, real_time, session_order
 from checker.history.model import Model, Signature, Value
+from checker.history.write_order import NO_ORDER, Version, contradiction
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
 
@@ -28,10 +29,12 @@ class AppendLists(Model):
 
     functions: ClassVar = {"txn": Signature(_Steps, _Steps)}
     per_key = False
+    write_functions = ("append",)
 
     def __init__(self, level: Isolation, has_sessions: bool = False) -> None:
         self._level = level
         self._has_sessions = has_sessions
+        self.uses_times = level == Isolation.STRICT_SERIALIZABLE
         label = level.label(has_sessions)
         self.name = f"append:{label}"
         self.promise = f"Transactions keep the isolation level {label.replace('-', ' ')}."
@@ -71,8 +74,17 @@ class _Analysis:
         self._lists = defaultdict[Value, _List](_List)
         self._junctions = count(len(transactions))
         self._committed = {number for number, each in enumerate(transactions) if each.outcome == "ok"}
+        self._edges: list[Dependency] = []
 
     def anomalies(self) -> Iterator[Anomaly]:
+        is_refused = False
+        for anomaly in self._certain_anomalies():
+            is_refused = True
+            yield anomaly
+        if not is_refused and self._level == Isolation.SNAPSHOT_ISOLATION:
+            yield from self._without_order()
+
+    def _certain_anomalies(self) -> Iterator[Anomaly]:
         for number, transaction in enumerate(self._transactions):
             yield from self._record(number, transaction)
         ordered = {}
@@ -81,7 +93,7 @@ class _Analysis:
                 yield anomaly
             else:
                 ordered[key] = known
-        edges: list[Dependency] = []
+        edges = self._edges
         for key, known in ordered.items():
             if self._level >= Isolation.SNAPSHOT_ISOLATION:
                 yield from self._lost_updates(key, known)
@@ -91,6 +103,19 @@ class _Analysis:
         if self._has_sessions:
             edges += session_order(self._transactions, self._committed)
         yield from map(self._explain, forbidden_cycles(edges, self._level))
+
+    def _without_order(self) -> Iterator[Anomaly]:
+        """Yield an anomaly if the appends that nobody read have no order in which their transactions do not overlap."""
+        keys = ([Version(key, writer) for writer in self._unread(known)] for key, known in self._lists.items())
+        if edges := contradiction(self._transactions, self._edges, keys, self._level):
+            proofs = [self._lists[edge.key].observer for edge in edges if edge.kind != "process"]
+            members = {*proofs, *(end for edge in edges for end in edge[:2])}
+            yield self._anomaly(*NO_ORDER, *(n for n in self._committed if n in members))
+
+    def _unread(self, known: _List) -> dict[int, Value]:
+        """Return the last value of each committed transaction whose appends to a list were never read."""
+        observed = set(known.order)
+        return {n: own[-1] for n, own in known.appends.items() if own[-1] not in observed and n in self._committed}
 
     def _record(self, number: int, transaction: Operation) -> Iterator[Anomaly]:
         for kind, key, value in _steps(transaction):
@@ -173,8 +198,7 @@ class _Analysis:
                 yield self._anomaly("lost-update", text, rival, reader)
 
     def _dependencies(self, key: Value, known: _List) -> Iterator[Dependency]:
-        order, writers, observed = known.order, known.writers, set(known.order)
-        unread = {n: own[-1] for n, own in known.appends.items() if own[-1] not in observed and n in self._committed}
+        order, writers, unread = known.order, known.writers, self._unread(known)
         for previous, value in pairwise(order):
             yield Dependency(writers[previous], writers[value], "ww", key, value)
         if order:

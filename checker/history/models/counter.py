@@ -1,25 +1,30 @@
-"""Checks a counter by bounds, as Jepsen does, because deciding which additions make up a sum is NP-complete."""
+"""Checks a counter: first by bounds, as Jepsen does, and then by a search for the additions that make up each sum."""
 
+import math
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import ClassVar
 
 from checker.history.model import Model, Signature
 from checker.history.models.rules import inversions, successful
+from checker.history.search import ILLEGAL
+from checker.history.sums import Sum, unexplained
 from checker.operations import Operation
 from checker.verdict import Anomaly
 
 
-class Counter(Model):
+class CounterBounds(Model):
     """The model of a counter, whose reads must include all acknowledged additions and none that had not begun.
 
     Additions may be negative. Only the lower and upper bound of each read are checked. If no addition is negative,
     reads must also never decrease.
     """
 
-    name = "counter"
+    name = "counter:bounds"
     promise = "A read counts every addition acknowledged before it, and at most those that had begun."
+    uses_times = True
+    write_functions = ("add",)
     functions: ClassVar = {"add": Signature(int), "read": Signature(result=int | None)}
 
     def is_evidence(self, operation: Operation) -> bool:
@@ -34,6 +39,34 @@ class Counter(Model):
             for earlier, later in inversions([(read.result or 0, read) for read in reads]):
                 text = f"The counter fell from {earlier.result or 0} to {later.result or 0}, but nothing subtracts."
                 yield Anomaly("non-monotonic-read", text, (earlier, later))
+
+
+class Counter(CounterBounds):
+    """The model of a linearizable counter, in which each read is exactly the sum of the additions before it."""
+
+    name = "counter"
+    promise = "Each key is a linearizable counter."
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        if anomalies := list(super().check(operations)):
+            yield from anomalies
+            return
+        amounts = [each.argument for each in operations if each.function == "add" and each.outcome != "failed"]
+        largest, only_grows = max([1, *map(abs, amounts)]), min(amounts, default=0) >= 0
+
+        def distance(total: int, read: Operation) -> float:
+            missing: int = (read.result or 0) - total
+            return math.inf if missing < 0 and only_grows else abs(missing) / largest
+
+        machine = Sum(0, _apply, lambda each: each.function == "read", distance)
+        if anomaly := unexplained(machine, operations, CounterBounds.name):
+            yield anomaly
+
+
+def _apply(total: int, operation: Operation) -> Hashable:
+    if operation.function == "add":
+        return total + int(operation.argument)
+    return total if total == (operation.result or 0) else ILLEGAL
 
 
 class _Sums:

@@ -25,6 +25,8 @@ class KeyValue(SequentialModel):
 
     name = "kv"
     promise = "Each key is a linearizable string with get, put and append."
+    write_functions = ("put", "append")
+    read_functions = ("get",)
     functions: ClassVar = {"get": Signature(result=str), "put": Signature(str), "append": Signature(str)}
     initial = ""
 

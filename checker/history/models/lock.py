@@ -3,6 +3,8 @@
 An acquire that finds the lock taken is never wrong: a client that has crashed may hold it.
 """
 
+import math
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import ClassVar
@@ -21,6 +23,7 @@ class ExpiringLock(Model):
 
     name = "lock:lease"
     promise = "Each grant has a higher token than all before it, and the resource never goes back to an older token."
+    uses_times = True
     functions: ClassVar = {
         "acquire": Signature(result=int | None),
         "release": Signature(int),
@@ -53,19 +56,20 @@ class Lock(ExpiringLock):
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
         yield from super().check(operations)
-        first_releases = {
-            each.argument: each
-            for each in reversed(operations)
-            if each.function == "release" and each.outcome != "failed"
-        }
+        releases = defaultdict[int, list[Operation]](list)
+        for each in operations:
+            if each.function == "release" and each.outcome != "failed":
+                releases[each.argument].append(each)
+        free_us = -math.inf  # the earliest time at which all grants so far can have been released
         for holder, successor in pairwise(_grants(operations)):
-            release = first_releases.get(holder.result)
-            is_in_order = holder.result < successor.result and holder.invoke_us <= successor.latest_us
-            if is_in_order and (release is None or successor.latest_us < release.invoke_us):
-                text = (
-                    f"The token {successor.result} was granted before any release of the token {holder.result} began."
-                )
-                yield Anomaly("two-holders", text, (holder, successor, release or holder))
+            held_us = max(free_us, holder.invoke_us)
+            release = next((each for each in releases[holder.result] if held_us <= each.latest_us), None)
+            free_us = max(held_us, release.invoke_us) if release else math.inf
+            if successor.latest_us < free_us:
+                free_us = -math.inf
+                if holder.result < successor.result and holder.invoke_us <= successor.latest_us:
+                    text = f"The token {successor.result} was granted while the token {holder.result} was still held."
+                    yield Anomaly("two-holders", text, (holder, successor, release or holder))
 
 
 def _grants(operations: Sequence[Operation]) -> list[Operation]:

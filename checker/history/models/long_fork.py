@@ -2,6 +2,7 @@
 
 Parallel snapshot isolation allows it, and snapshot isolation does not (Sovran et al., SOSP 2011). Each key is written
 once, so a read is the set of keys that it has found written, and reads of the same keys must form a chain of subsets.
+Forks among reads of different keys, and values that nobody committed, are left to the model `rw-register`.
 """
 
 from collections import defaultdict
@@ -10,21 +11,22 @@ from itertools import pairwise
 from typing import ClassVar
 
 from checker.errors import CannotCheck
+from checker.history.cycles import Isolation
 from checker.history.model import Model, Value
 from checker.history.models.rules import successful
-from checker.history.models.rw_register import TRANSACTION, steps_of
+from checker.history.models.rw_register import TRANSACTION, RwRegisters, steps_of
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
 
 
 class LongFork(Model):
-    """The model that forbids two reads of the same keys to see their writes in opposite orders.
+    """The model that checks snapshot isolation, and names two reads that see two writes in opposite orders.
 
     A transaction may write keys, read a group of keys, or both. Each key must be written only once.
     """
 
     name = "long-fork"
-    promise = "All reads of a group of keys agree on the order in which these were written."
+    promise = "All reads agree on the order in which the keys were written, as snapshot isolation requires."
     functions: ClassVar = {"txn": TRANSACTION}
     per_key = False
 
@@ -40,12 +42,16 @@ class LongFork(Model):
         groups = defaultdict[frozenset[Value], list[Operation]](list)
         for each in successful(operations, "txn"):
             groups[frozenset(_reads(each))].append(each)
+        has_fork = False
         for reads in groups.values():
             for one, other in pairwise(sorted(reads, key=lambda read: len(_written(read)))):
                 if only_one := _written(one) - _written(other):
                     first, second = min(map(brief, only_one)), min(map(brief, _written(other) - _written(one)))
                     text = f"#{one.id} saw {first} without {second}, and #{other.id} saw {second} without {first}."
+                    has_fork = True
                     yield Anomaly("long-fork", text, (one, other))
+        if not has_fork:
+            yield from RwRegisters(Isolation.SNAPSHOT_ISOLATION).check(operations)
 
 
 def _reads(transaction: Operation) -> dict[Value, Value | None]:

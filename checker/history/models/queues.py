@@ -14,6 +14,7 @@ from checker.errors import CannotCheck
 from checker.history.model import Model, Signature, Value
 from checker.history.models.rules import Highest, bad_origin, inversions, successful, unique_writes
 from checker.operations import Operation, brief
+from checker.scope import counted
 from checker.verdict import Anomaly
 
 
@@ -25,6 +26,7 @@ class AtLeastOnceQueue(Model):
 
     name = "queue:at-least-once"
     promise = "Every acknowledged value is delivered, and nothing is invented."
+    uses_times = True
     functions: ClassVar = {
         "enqueue": Signature(Value),
         "dequeue": Signature(result=Value | None),
@@ -51,13 +53,15 @@ class AtLeastOnceQueue(Model):
         drains = successful(operations, "drain")
         if drains:
             yield from contents.remove_lost(drains[-1])
+        empty = list(drains)
         if self.is_ordered:
+            empty += [each for each in successful(operations, "dequeue") if each.result is None]
             yield from contents.overtaken(drains)
-            yield from contents.falsely_empty(
-                drains + [each for each in successful(operations, "dequeue") if each.result is None]
-            )
-        elif not drains and contents.undelivered:
-            raise CannotCheck(f"{len(contents.undelivered):,} values may be lost or still queued; end with a drain")
+            yield from contents.falsely_empty(empty)
+        emptied_us = max((each.latest_us for each in empty), default=-math.inf)
+        left = sum(enqueues[value].invoke_us > emptied_us for value in contents.undelivered)
+        if left > (len(deliveries) if self.is_ordered else 0):  # an order shows the loss of all but the last values
+            raise CannotCheck(f"{counted(left, 'value')} may be lost or still queued; end with a drain")
 
 
 class UnorderedQueue(AtLeastOnceQueue):

@@ -34,6 +34,7 @@ class Register(SequentialModel):
 
     name = "register"
     promise = "Each key is a linearizable register."
+    write_functions: ClassVar[tuple[str, ...]] = ("write",)
     functions: ClassVar = {"read": Signature(result=_Content | None), "write": Signature(_Content)}
 
     def step(self, state: Value | None, function: str, argument: Any) -> tuple[Hashable, object]:
@@ -67,6 +68,8 @@ class CasRegister(Register):
 
     name = "cas-register"
     promise = "Each key is a linearizable register with compare-and-set."
+    write_functions = ("write", "cas")
+    read_functions = ("read", "cas")
     functions: ClassVar = {**Register.functions, "cas": Signature(tuple[_Content | None, _Content], bool)}
 
     def step(self, state: Value | None, function: str, argument: Any) -> tuple[Hashable, object]:

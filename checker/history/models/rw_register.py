@@ -1,11 +1,10 @@
 """Transactions that write unique values to registers and read them, checked as Elle does (see cycles.py).
 
 A read identifies the transaction that wrote its value, but nothing shows the whole order of a register's versions. The
-model uses only what is certain: the initial state comes first, and a write follows the version that its transaction has
-read. For strict serializability, a write also follows the versions that were read or written by transactions that had
-already returned; a strong-session level uses only those of the same client. Every reported anomaly is therefore real,
-but some go unnoticed, because the full problem is NP-complete (Papadimitriou, JACM 26, 1979). The model `append` finds
-more.
+model first uses what is certain: the initial state comes first, and a write follows the version that its transaction
+has read. For strict serializability, a write also follows the versions that were read or written by transactions that
+had already returned; a strong-session level uses only those of the same client. If these dependencies have no forbidden
+cycle, write_order.py searches for an order of the remaining versions.
 """
 
 from collections import defaultdict
@@ -16,6 +15,7 @@ from typing import Any, ClassVar, Final, Literal
 from checker.errors import CannotCheck
 from checker.history.cycles import Dependency, Isolation, cycle_name, forbidden_cycles, real_time, session_order
 from checker.history.model import Model, Signature, Value
+from checker.history.write_order import NO_ORDER, Version, contradiction
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
 
@@ -31,10 +31,12 @@ class RwRegisters(Model):
 
     functions: ClassVar = {"txn": TRANSACTION}
     per_key = False
+    write_functions = ("write",)
 
     def __init__(self, level: Isolation, has_sessions: bool = False) -> None:
         self._level = level
         self._has_sessions = has_sessions
+        self.uses_times = level == Isolation.STRICT_SERIALIZABLE
         label = level.label(has_sessions)
         self.name = f"rw-register:{label}"
         self.promise = f"Transactions on registers keep the isolation level {label.replace('-', ' ')}."
@@ -87,6 +89,7 @@ class _Analysis:
         self._has_sessions = has_sessions
         self._registers = defaultdict[Value, _Register](_Register)
         self._committed = {number for number, each in enumerate(transactions) if each.outcome == "ok"}
+        self._edges: list[Dependency] = []
         self._proofs: dict[int, int] = {}
         """A reader of each transaction whose write was read. It proves a commit whose outcome is unknown."""
         self._evidence: dict[Dependency, tuple[Value | None, int | None]] = {}
@@ -96,11 +99,19 @@ class _Analysis:
         """
 
     def anomalies(self) -> Iterator[Anomaly]:
+        is_refused = False
+        for anomaly in self._certain_anomalies():
+            is_refused = True
+            yield anomaly
+        if not is_refused and self._level >= Isolation.SNAPSHOT_ISOLATION:
+            yield from self._without_order()
+
+    def _certain_anomalies(self) -> Iterator[Anomaly]:
         for number, transaction in enumerate(self._transactions):
             yield from self._record(number, transaction)
         for key, known in self._registers.items():
             yield from self._bad_reads(key, known)
-        edges: list[Dependency] = []
+        edges = self._edges
         for key, known in self._registers.items():
             if self._level >= Isolation.SNAPSHOT_ISOLATION:
                 yield from self._lost_updates(key, known)
@@ -110,6 +121,20 @@ class _Analysis:
         if self._has_sessions:
             edges += session_order(self._transactions, self._committed)
         yield from map(self._explain, forbidden_cycles(edges, self._level))
+
+    def _without_order(self) -> Iterator[Anomaly]:
+        keys = (
+            [
+                Version(key, n, known.readers.get(value, ()))
+                for n, value in known.written.items()
+                if n in self._committed
+            ]
+            for key, known in self._registers.items()
+        )
+        if edges := contradiction(self._transactions, self._edges, keys, self._level):
+            proofs = [self._evidence[edge][1] for edge in edges if edge in self._evidence]
+            members = {*proofs, *(end for edge in edges for end in edge[:2])}
+            yield self._anomaly(*NO_ORDER, *(n for n in self._committed if n in members))
 
     def _record(self, number: int, transaction: Operation) -> Iterator[Anomaly]:
         for kind, key, value in steps_of(transaction):

@@ -53,6 +53,7 @@ class Sessions(Model):
 
     functions: ClassVar = {"read": Signature(result=Value | None), "write": Signature(Value)}
     per_key = False
+    write_functions = ("write",)
 
     def __init__(self, guarantees: Collection[SessionGuarantee] = tuple(SessionGuarantee)) -> None:
         self._guarantees = [each for each in SessionGuarantee if each in guarantees]
@@ -109,6 +110,8 @@ class _Analysis:
         self._last_writes[session, key] = value
         if SessionGuarantee.READ_YOUR_WRITES in self._guarantees:
             _merge(self._for_reads[session], {key: {value: _Reason(SessionGuarantee.READ_YOUR_WRITES, write)}})
+            if SessionGuarantee.MONOTONIC_READS not in self._guarantees:  # which would imply this
+                _merge(self._for_reads[session], self._with_write[key, value])
         if SessionGuarantee.MONOTONIC_WRITES in self._guarantees:
             self._for_writes[session][key] = {value: _Reason(SessionGuarantee.MONOTONIC_WRITES, write)}
 

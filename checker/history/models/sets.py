@@ -17,6 +17,9 @@ class GrowOnlySet(Model):
 
     name = "set"
     promise = "Each key is a linearizable set: a value that was acknowledged or read is in every later read."
+    uses_times = True
+    write_functions = ("add",)
+    needs_final_read = True
     functions: ClassVar = {"add": Signature(Value), "read": Signature(result=list[Value])}
 
     def is_evidence(self, operation: Operation) -> bool:

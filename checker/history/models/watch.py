@@ -22,6 +22,9 @@ class Watch(Model):
 
     name = "watch"
     promise = "Watchers see every acknowledged write exactly once, in the order of revisions, which follows real time."
+    uses_times = True
+    write_functions = ("write",)
+    read_functions = ("watch", "catch-up")
     functions: ClassVar = {
         "write": Signature(Value, int),
         "watch": Signature(int, list[_Event]),

@@ -1,6 +1,5 @@
 """The findings of an audit, and the waivers that justify some of them."""
 
-import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -11,6 +10,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.scope import counted
+from checker.text import read_toml
 from checker.verdict import Anomaly, Check
 
 AUDIT: Final = "audit"
@@ -41,8 +41,8 @@ def read_waivers(files: Iterable[Path]) -> dict[str, str]:
     waivers: dict[str, str] = {}
     for file in files:
         try:
-            waivers |= msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")), dict[str, str])
-        except (OSError, ValueError, msgspec.ValidationError) as error:
+            waivers |= msgspec.convert(read_toml(file), dict[str, str])
+        except msgspec.ValidationError as error:
             raise CannotCheck(f'{file}: {error}; write lines like "field *.time" = "the reason"') from None
     return waivers
 

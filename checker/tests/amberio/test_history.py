@@ -455,7 +455,7 @@ def test_unchecked_operations_are_counted_as_limitations() -> None:
         get("d", 3, 4, 1, "b", node="n1"),
     ]
     assert list(limitations(operations, ResponseEvents.of(REGISTER))) == [
-        "1 operations have an unknown outcome, so their results could not be checked",
+        "1 operation had an unknown outcome, and so no result to check",
         "1 of 3 responses name no node, so they were not looked for in the traces",
     ]
     assert list(limitations(operations[1:], None)) == [

@@ -25,7 +25,7 @@ def test_only_the_schedule_with_a_stale_parent_is_refused(tmp_path: Path) -> Non
     checks, scope = check_protocol(logs, MANIFEST, tmp_path)
     assert [(each.status, each.observations) for each in checks] == [("accepted", 3), ("refused", 3), ("accepted", 3)]
     assert "parent = Newest" in checks[1].anomalies[0].explanation
-    assert [each.is_ours for each in scope.specs] == [True]
+    assert len(scope.specs) == 1
 
 
 def test_a_manifest_that_does_not_separate_schedules_is_an_error(tmp_path: Path) -> None:

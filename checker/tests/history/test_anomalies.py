@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from checker.history import History, Operation, Outcome, check_history, find_model
 from checker.tests.history.reference import as_registers
@@ -11,6 +12,7 @@ from checker.tests.history.reference import as_registers
 MANUAL = (Path(__file__).parents[3] / "docs/verify/histories.md").read_text()
 LEVELS = ["read-committed", "snapshot-isolation", "serializable", "strict-serializable"]
 OUTCOMES: dict[str, Outcome] = {"!": "failed", "?": "unknown"}
+TRANSFER = 'transfer {"from":"a","to":"b","amount":1}'
 
 # Operations follow each other: "function argument > result". A leading "!" is refused, and "?" unknown.
 OBJECTS = [
@@ -26,6 +28,7 @@ OBJECTS = [
     ("counter", "count-too-low", "add 2; ?add -1; read > 0"),
     ("counter", "count-too-high", "?add 1; !add 1; read > 2"),
     ("counter", "non-monotonic-read", "?add 1; read > 1; read > 0"),
+    ("counter", "not-linearizable", "add 5; ?add 3; read > 6"),
     ("set", "lost-write", "add 1; add 2; read > [2]"),
     ("set", "stale-read", "add 1; read > []; read > [1]"),
     ("set", "duplicate", "add 1; read > [1,1]"),
@@ -40,6 +43,8 @@ OBJECTS = [
     ("bank", "wrong-total", 'open {"a":1,"b":1}; read > {"a":0,"b":1}'),
     ("bank", "negative-balance", 'open {"a":1,"b":1}; read > {"a":-1,"b":3}'),
     ("bank", "wrong-accounts", 'open {"a":1,"b":1}; read > {}'),
+    ("bank", "not-linearizable", f'open {{"a":1,"b":1}}; {TRANSFER}; read > {{"a":1,"b":1}}'),
+    ("bank", "not-linearizable", f'read > {{"a":1,"b":1}}; {TRANSFER}; read > {{"a":1,"b":1}}'),
     ("watch", "missed-event", "write 7 > 1; write 8 > 2; watch 0 > [[2,8]]"),
     ("watch", "missed-event", "write 7 > 1; write 8 > 2; catch-up 0 > [[1,7]]"),
     ("watch", "duplicate", "write 7 > 1; watch 0 > [[1,7],[1,7]]"),
@@ -127,10 +132,24 @@ def test_only_a_strong_session_level_orders_a_clients_transactions(model: str, t
     operations = [transaction(*each) for each in enumerate(text.split("; "))]
     history = History(operations if model == "append" else list(map(as_registers, operations)))
     for level, anomaly in zip(LEVELS, anomalies, strict=False):
-        assert check_history(find_model(f"{model}:{level}"), history).status == "accepted"
-        check = check_history(find_model(f"{model}:strong-session-{level}"), history)
+        assert check_history(find_model(f"{model}:{level}"), history, trusts_workload=True).status == "accepted"
+        check = check_history(find_model(f"{model}:strong-session-{level}"), history, trusts_workload=True)
         assert ("".join(check.anomaly_counts), check.reasons) == (anomaly, [])
         assert all(len(each.witness) <= 3 for each in check.anomalies)
+
+
+def test_a_lost_write_is_refused_although_no_read_shows_the_order_of_the_writes() -> None:
+    first, second, last = (as_registers(transaction(*each)) for each in enumerate(["x= x+1", "x+2", "x=1"]))
+    history = History([first, replace(second, invoke_us=0), last])
+    assert check_history(find_model("rw-register"), history).anomaly_counts == {"no-write-order": 1}
+    assert "`no-write-order`" in MANUAL
+
+
+@pytest.mark.parametrize("model", ["append", "list-append", "rw-register"])
+def test_a_model_without_a_level_refuses_a_lost_commit(model: str) -> None:
+    operations = [transaction(*each) for each in enumerate(["x+1", "x=1", "x+2", "x=1"])]
+    history = History(list(map(as_registers, operations)) if model == "rw-register" else operations)
+    assert check_history(find_model(model), history).anomaly_counts == {"G-single-realtime": 1}
 
 
 def test_a_long_history_is_reduced_to_a_small_witness() -> None:

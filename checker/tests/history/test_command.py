@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import string
 import threading
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -171,7 +172,7 @@ class Locking(Unruly):
 
 def test_a_model_does_not_inherit_a_lock_that_is_held_in_the_callers_process() -> None:
     with LOCK:
-        assert check_history(Locking(), of_keys("wrong"), deadline_s=60).status == "refused"
+        assert check_history(Locking(), of_keys("wrong"), deadline_s=60, trusts_copy=True).status == "refused"
 
 
 FORBIDDEN_KEY = ""
@@ -188,8 +189,21 @@ class Forbidding(Model):
 def test_a_deadline_keeps_what_was_assigned_to_a_models_class_and_module(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Forbidding, "forbidden_key", "a")
     monkeypatch.setitem(globals(), "FORBIDDEN_KEY", "b")
-    verdict = check_history(Forbidding(), of_keys("a", "b", "c"), deadline_s=60)
+    verdict = check_history(Forbidding(), of_keys("a", "b", "c"), deadline_s=60, trusts_copy=True)
     assert verdict.keys == {"a": "refused", "b": "refused", "c": "accepted"}
+
+
+@pytest.mark.parametrize(("digits", "key", "status"), [("a", "a", "refused"), ("", "1", "accepted")])
+def test_a_deadline_does_not_change_the_verdict_of_a_model_that_depends_on_another_module(
+    monkeypatch: pytest.MonkeyPatch, digits: str, key: str, status: str
+) -> None:
+    class WithoutDigits(Model):
+        def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+            if operations[0].key in string.digits:
+                yield Anomaly("digit", "", tuple(operations))
+
+    monkeypatch.setattr(string, "digits", digits)
+    assert check_history(WithoutDigits(), of_keys(key), deadline_s=60).status == status
 
 
 def test_a_model_that_cannot_be_pickled_gives_no_verdict() -> None:

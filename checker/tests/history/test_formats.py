@@ -1,5 +1,6 @@
 """Histories in Jepsen's formats: each gives the same operations, and what is malformed gets its file and line."""
 
+import gzip
 import json
 import re
 import subprocess
@@ -15,7 +16,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from checker.errors import CannotCheck
-from checker.history import History, Operation, check_history, find_model
+from checker.history import History, Operation, check_history, encode_line, find_model
 from checker.history.formats import read_any
 from checker.history.formats.events import Malformed, parse_edn, parse_json, parse_log
 from checker.tests.history.reference import SYSTEMS, simulate
@@ -54,6 +55,8 @@ WRITERS: dict[str, Callable[[Events], str]] = {
     "an array": lambda events: json.dumps(events, indent=1),
     "history.txt": lambda events: "".join(f"{log_line(each)}\n" for each in events),
     "a log": lambda events: "INFO starting\n" + "".join(f"INFO  jepsen.util - {log_line(each)}\n" for each in events),
+    "an indented log": lambda events: "".join(f" {log_line(each)}\n" for each in events),
+    "a container's log": lambda events: "[1] up\n" + "".join(f"[12:00] c | {log_line(each)}\n" for each in events),
 }
 
 
@@ -86,7 +89,9 @@ def test_a_history_gets_the_same_verdict_in_each_format(
     ]
     key = 7 if is_keyed and model.per_key else None
     file.write_text(WRITERS[writer](as_events(operations, key)))
-    expected, found = (check_history(model, each) for each in (History(operations), read_any(file, model)[0]))
+    expected, found = (
+        check_history(model, each, trusts_workload=True) for each in (History(operations), read_any(file, model)[0])
+    )
     assert (found.status, found.outcomes, found.observations) == (
         expected.status,
         expected.outcomes,
@@ -112,6 +117,7 @@ def test_a_bank_that_was_opened_before_the_history_is_checked_against_its_first_
     [
         (":value 1}]", ":value 1}", ":2: the file ends before what begins here"),
         (":f :read}", ":f}", ":8: this map has a key without a value"),
+        (":f :read}", ":f :read, :f :write}", ":8: this map has a key twice"),
         (":f :read}", ":f :read]", ":8: this ] closes nothing"),
         (":f :read}", ":f `read}", ":8: '`read}"),
         (":f :read}", ":f " + "[" * 200, ":8: values are nested"),
@@ -136,6 +142,11 @@ def test_malformed_input_is_reported_with_its_line_and_gets_no_verdict(
     [
         ("register", "0 :invoke :write 1|0 :ok :write 1|1 :invoke :read nil|1 :OK :read 9", 2),
         ("register", "0 :invoke :write 1|0 :ok :write 1|1 :invoke :read nil|1 :ok :read", 2),
+        ("register", "0 :invoke :write 1|0 :ok :write 1|> 1 :invoke :read nil|7:1 :ok :read 9", 1),
+        ("register", "0 :invoke :write 1|0 :ok :write 1|1 :invoke :read nil|1 :ok", 2),
+        ("register", "0 :invoke :write 1|0 :ok :write 1|c1 :invoke :read nil|c1 :ok :read 9", 2),
+        ("register", "0 :invoke :write 1|1 :invoke :read nil|0 :ok :write 1 1 :ok :read 9", 2),
+        ("register", "0 :invoke :write 1|1 :invoke :read nil|1 :ok :read 1|{:index 2 :type :ok :f :read}| :ok", 0),
         ("register", "0 :invoke :txn [[:w :x 1]]", 2),
         ("long-fork", "0 :ok :txn [[:r :x 1] [:r :y nil] [:w :a 1]]|0 :ok :txn [[:r :x nil] [:r :y 1] [:w :b 1]]", 1),
         (
@@ -152,6 +163,29 @@ def test_logs_are_parsed_strictly_and_only_committed_transactions_count(
     (file := tmp_path / "history.txt").write_text(f"\ufeff{text}\n")
     ended, output = command(file, "--model", model)
     assert ended == code and (code != 2 or "history.txt:" in output)
+
+
+@pytest.mark.parametrize("writer", ["our own", *WRITERS])
+def test_a_history_is_read_as_windows_and_gzip_save_it_and_other_bytes_are_refused(tmp_path: Path, writer: str) -> None:
+    operations, model = simulate(SYSTEMS["register"], Random(1), 6), find_model("register")
+    text = (
+        WRITERS[writer](as_events(operations, 7))
+        if writer in WRITERS
+        else b"".join(map(encode_line, operations)).decode()
+    )
+
+    def read(name: str, content: bytes) -> History:
+        (tmp_path / name).write_bytes(content)
+        return read_any(tmp_path / name, model)[0]
+
+    plain = read("plain", text.encode())
+    assert len(plain.operations) == 6
+    assert read("bom", text.encode("utf-8-sig")) == read("h.gz", gzip.compress(text.encode())) == plain
+    assert read("wide", text.replace("\n", "\r\n").encode("utf-16")) == plain
+    with pytest.raises(CannotCheck, match="is not UTF-8"):
+        read("legacy", text.replace("read", "réad").encode("cp1252"))
+    with pytest.raises(CannotCheck, match="nested"):
+        read("deep", re.sub(r'\[(?=\s*7\b)|(?<="argument":)', "[" * 100, text).encode())
 
 
 @pytest.mark.parametrize("cut", ["1", ":tim", "ni"])

@@ -33,6 +33,7 @@ EXACT = [name for name in SYSTEMS if "register" in name and "rw" not in name] + 
     "set",
     "queue",
     "append:strict-serializable",
+    "rw-register:strict-serializable",
 ]
 ISOLATION: dict[str, Oracle] = {
     "append:serializable": partial(has_order, LISTS, state={}, real_time=False),
@@ -48,21 +49,12 @@ def checked(name: str, operations: Sequence[Operation]) -> Check:
     return verdict
 
 
-def has_unordered_appends(history: Sequence[Operation]) -> bool:
-    """Return whether two transactions appended values to one list that were never read, so their order is unknown."""
-    read = {value for each in history for kind, _, seen in each.result or () if kind == "read" for value in seen}
-    unread = {(key, each.id) for each in history for _, key, value in each.argument if value not in {None, *read}}
-    return len(dict(unread)) < len(unread)
-
-
 def agrees(name: str, history: Sequence[Operation], is_explained: Oracle) -> None:
     """Assert that the model `name` gives the same verdict as the brute-force oracle `is_explained`.
 
     Except for queues, each witness must also stay invalid when all other successful operations become unknown.
     """
     verdict = checked(name, history)
-    if verdict.status != "refused" and "snapshot" in name and has_unordered_appends(history):
-        return
     assert (verdict.status != "refused") == is_explained(history), (verdict, history)
     for anomaly in verdict.anomalies if name != "queue" else ():  # a queue's witness relies on what nobody received
         forgotten = [
@@ -101,11 +93,12 @@ def test_transactions_are_refused_exactly_if_their_isolation_level_cannot_explai
 
 @settings(max_examples=100)
 @given(randoms)
-def test_strong_sessions_are_refused_only_if_no_order_that_respects_them_explains_the_history(random: Random) -> None:
+def test_strong_sessions_are_refused_exactly_if_no_order_that_respects_them_explains_the_history(
+    random: Random,
+) -> None:
     for model, system in [("append", LISTS), ("rw-register", REGISTERS)] * BATCH:
         name, history = f"{model}:strong-session-serializable", simulate(system, random, 6, clients=1, stale=0.3)
-        if model == "append" or checked(name, history).anomalies:
-            agrees(name, history, partial(has_order, system, state={}, real_time=False, sessions=True))
+        agrees(name, history, partial(has_order, system, state={}, real_time=False, sessions=True))
 
 
 @settings(max_examples=100)
@@ -114,16 +107,6 @@ def test_a_mutex_is_refused_exactly_if_no_order_explains_it(random: Random) -> N
     for _ in range(BATCH):
         history = [replace(each, outcome="failed") if each.result else each for each in disturbed(MUTEX, random)]
         agrees("mutex", history, partial(has_order, MUTEX, state=False))
-
-
-@pytest.mark.parametrize("level", ["serializable", "strict-serializable"])
-@settings(max_examples=100)
-@given(randoms)
-def test_each_anomaly_of_transactions_on_registers_is_real(level: str, random: Random) -> None:
-    is_explained = partial(has_order, REGISTERS, state={}, real_time="strict" in level)
-    for _ in range(BATCH):
-        if checked(f"rw-register:{level}", history := disturbed(REGISTERS, random)).anomalies:
-            agrees(f"rw-register:{level}", history, is_explained)
 
 
 @settings(max_examples=100)
@@ -147,6 +130,8 @@ def test_a_database_passes_its_own_isolation_level_and_fails_the_next(snapshots:
 @pytest.mark.parametrize("name", SYSTEMS)
 def test_only_a_history_with_evidence_is_accepted(name: str) -> None:
     history = simulate(SYSTEMS[name], Random(1), 100)
+    while name.startswith("queue:") and (history[-1].function, history[-1].outcome) != ("drain", "ok"):
+        history.pop()
     unknown = [replace(each, outcome="unknown") for each in history]
     refused = [replace(each, outcome="failed") for each in history]
     unread = [each for each in history if each.function in ("write", "put", "add", "enqueue", "open", "transfer")]
@@ -154,7 +139,7 @@ def test_only_a_history_with_evidence_is_accepted(name: str) -> None:
     assert {checked(name, each).status for each in ([], unknown, refused, unread)} == {"unchecked"}
 
 
-@pytest.mark.parametrize("name", [name for name in SYSTEMS if name != "bank"])  # a bank may be stale
+@pytest.mark.parametrize("name", SYSTEMS)
 def test_a_system_that_forgets_is_refused_with_a_small_witness(name: str) -> None:
     verdict = checked(name, simulate(SYSTEMS[name], Random(1), 400, clients=2, unknown=0, stale=0.1))
     assert verdict.status == "refused"

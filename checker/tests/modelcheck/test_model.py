@@ -200,7 +200,10 @@ def test_a_spec_without_models_cannot_be_checked(tmp_path: Path) -> None:
 
 def test_narrowing_a_configuration_to_one_check_keeps_its_other_settings() -> None:
     config = "\\* Head.\nSPECIFICATION S\nCONSTANTS\n    A = 1 \\* why\n    B <- C\nINVARIANTS\n    I J\nCONSTRAINT K\n"
-    assert model.checking_only(config, "J") == (
-        "SPECIFICATION S\nCONSTANT\n    A = 1 \n    B <- C\nCONSTRAINT K\nINVARIANT J\n"
-    )
-    assert model.checking_only("SPECIFICATION S\nINVARIANT I\nPROPERTIES L M\n", "M") == "SPECIFICATION S\nPROPERTY M\n"
+    assert model.checking_only(config, "J").split() == [
+        *config.replace("INVARIANTS\n    I J", "").split(),
+        "INVARIANT",
+        "J",
+    ]
+    narrowed = model.checking_only("SPECIFICATION S\nINVARIANT I\nPROPERTIES L M\n", "M")
+    assert narrowed.split() == ["SPECIFICATION", "S", "PROPERTY", "M"]

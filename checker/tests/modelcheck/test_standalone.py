@@ -33,6 +33,7 @@ Spec == hour = 0 /\ [][hour' = (hour + 1) % 3]_hour /\ WF_hour(hour' = (hour + 1
 Asserting == hour = 0 /\ [][hour' = hour + 1 /\ Assert(hour < 1, "<too late>")]_hour
 Settles == <>[](hour = 0)
 Late == hour > 0
+Sane == hour < 3
 ====
 """
 
@@ -66,13 +67,13 @@ def test_pluscal_is_translated_in_a_copy_and_its_counterexample_is_reported() ->
 
 
 @pytest.mark.gate
-def test_a_translation_that_differs_from_its_algorithm_is_checked_as_written_with_a_note() -> None:
+def test_a_translation_that_differs_from_its_algorithm_passes_only_if_a_fresh_one_does() -> None:
     stale = "VARIABLES pc, total\nSpec == pc = <<1, 2>> /\\ total = 2 /\\ [][UNCHANGED <<pc, total>>]_pc\n\\* END"
     Path("Race.tla").write_text(ALGORITHM.replace("\\* END", stale).replace('pc[i] = "Done"', "pc[i] = pc[i]"))
     Path("Race.cfg").write_text("SPECIFICATION Spec INVARIANT Counted")
     code, found = models("Race.tla")
-    assert code == 0 and "use --translate" in found["Race"]["notes"][0]
-    assert models("Race.tla", "--translate")[0] == 1
+    assert code == 1 and [each["violated"] for each in found.values()] == [None, "Counted"]
+    assert "run the translator again" in found["Race.retranslated"]["notes"][0]
 
 
 @pytest.mark.deep
@@ -80,7 +81,7 @@ def test_each_configuration_in_a_folder_is_checked_as_far_as_the_bundled_tlc_can
     Path("Clock.tla").write_text(CLOCK)
     Path("Unused.tla").write_text("not even a module")
     for name, text in {
-        "Clock": "Spec ALIAS Late CHECK_DEADLOCK FALSE CONSTANT N = 1",
+        "Clock": "Spec INVARIANT Sane ALIAS Late CHECK_DEADLOCK FALSE CONSTANT N = 1",
         "ClockPost": "Spec POSTCONDITION Late CONSTANT N = 1",
         "ClockAssumes": "Spec CONSTANT N = 0",
         "ClockAsserts": "Asserting CONSTANT N = 1",
@@ -112,6 +113,94 @@ def test_a_model_that_was_not_searched_does_not_pass(body: str, config: str, err
     Path("M.cfg").write_text(config)
     code, found = models("M.tla")
     assert code == 2 and found["M"]["error"].startswith(error), found
+
+
+@pytest.mark.parametrize(
+    ("config", "code", "text"),
+    [
+        ("SPECIFICATION Spec;\nINVARIANT Late", 2, "Clock.cfg:2: TLC cannot read ';'"),
+        pytest.param("SPECIFICATION Spec PROPERTY Early", 2, "Early is a state predicate", marks=pytest.mark.gate),
+        pytest.param("SPECIFICATION Stuck INVARIANT Early", 2, "no action is enabled", marks=pytest.mark.gate),
+        pytest.param("SPECIFICATION Spec", 2, "checks nothing", marks=pytest.mark.deep),
+        pytest.param("SPECIFICATION Sure", 0, "checked: the assertions", marks=pytest.mark.deep),
+        pytest.param("Late <- Sane SPECIFICATION Spec INVARIANT Late", 0, "Late <- Sane", marks=pytest.mark.deep),
+    ],
+)
+def test_a_model_passes_only_for_what_tlc_has_checked(config: str, code: int, text: str) -> None:
+    more = r"""Early == hour = 0
+Stuck == hour \in {0} /\ [][hour > N /\ hour' = 1]_hour
+Sure == hour = 0 /\ [][hour' = 1 /\ Assert(hour < 2, "")]_hour
+===="""
+    Path("Clock.tla").write_text(CLOCK.replace("====", more))
+    Path("Clock.cfg").write_text(f"CHECK_DEADLOCK FALSE CONSTANT N = 1\n{config}", encoding="utf-16")
+    result = CliRunner().invoke(app, ["model", "Clock.tla", "--workers", "1"])
+    assert result.exit_code == code and text in " ".join(result.output.split()), result.output
+
+
+LOCK = r"""---- MODULE Lock ----
+EXTENDS Naturals
+CONSTANT P
+VARIABLES held, n
+vars == <<held, n>>
+Tick == n' = (n + 1) % 3 /\ UNCHANGED held
+Take(p) == n = 2 /\ held' = {p} /\ UNCHANGED n
+Next == Tick \/ \E p \in P : Take(p)
+Spec == held = {} /\ n = 0 /\ [][Next]_vars /\ WF_vars(Tick)
+Sane == held \subseteq P
+Small == n < 2
+Held == held
+Moves == \A k \in {1} : n = k => <>(n = 0)
+====
+"""
+
+
+def deep(*values: object) -> Any:
+    return pytest.param(*values, marks=pytest.mark.deep)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "config", "code", "text"),
+    [
+        pytest.param("", "", "INVARIANT Sane CONSTRAINT Small", 2, "Take is never enabled", marks=pytest.mark.gate),
+        deep("", "", "INVARIANT Sane CONSTRAINT Small \\* intended: Take", 0, "the CONSTRAINT Small hides"),
+        deep("", "", "INVARIANT Sane", 0, "Small, Held, Moves (the configuration does not use it)"),
+        deep("", "", "", 2, "checks only for deadlock"),
+        deep("", "", "CHECK_DEADLOCK TRUE", 0, "checked: deadlock"),
+        deep("", "", "INVARIANT Sane VIEW Held", 2, "the VIEW omits n"),
+        deep("", "", "PROPERTY Moves", 2, "P is false in all of them"),
+        deep("{1}", "{0, 1}", "PROPERTY Moves", 0, "checked: Moves"),
+        deep("Tick \\/ \\E p \\in P : Take(p)", "Tick", "INVARIANT Sane", 2, "Take is defined, but"),
+        deep("UNCHANGED n", "UNCHANGED vars", "INVARIANT Sane", 2, "both changes held and has it UNCHANGED"),
+    ],
+)
+def test_a_model_that_leaves_a_part_of_its_spec_unchecked_must_say_so(
+    old: str, new: str, config: str, code: int, text: str
+) -> None:
+    Path("Lock.tla").write_text(LOCK.replace(old, new))
+    Path("Lock.cfg").write_text(f"SPECIFICATION Spec CONSTANT P = {{a}}\n{config}")
+    result = CliRunner().invoke(app, ["model", "Lock.tla", "--workers", "1"])
+    assert result.exit_code == code and text in " ".join(result.output.split()), result.output
+
+
+def test_a_slip_in_an_embedded_configuration_is_reported_at_its_line_of_the_module() -> None:
+    Path("Clock.tla").write_text(f"{CLOCK}---- CONFIG Clock ----\n\\* ====\nINVARIENT Late\n====\n")
+    result = CliRunner().invoke(app, ["model", "Clock.tla"])
+    assert result.exit_code == 2 and "Clock.tla:14: expected a keyword" in result.output, result.output
+
+
+@pytest.mark.parametrize(
+    ("keyword", "code"),
+    [pytest.param("INVARIANT", 0, marks=pytest.mark.deep), pytest.param("INVARIENT", 2, marks=pytest.mark.gate)],
+)
+def test_new_spec_drops_no_invariant_of_a_configuration(keyword: str, code: int) -> None:
+    Path("Clock.tla").write_text(CLOCK.replace("hour > 0", "hour < 3"))
+    Path("Clock.cfg").write_text(f"SPECIFICATION Spec CONSTANT N = 1 CONSTRAINT Late\n{keyword} Late", "utf-16")
+    result = CliRunner().invoke(app, ["new-spec", "Clock.tla"])
+    assert result.exit_code == code, result.output
+    if code:
+        assert "Clock.cfg:2: names INVARIENT" in result.output
+    else:
+        assert 'invariants = ["Late"]' in Path("Clock-trace/manifest.toml").read_text()
 
 
 @pytest.mark.gate

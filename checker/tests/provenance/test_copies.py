@@ -197,7 +197,7 @@ def test_the_copies_of_an_installed_manifest_are_complete(manifest: Path, tmp_pa
 
 def test_the_copies_of_a_logs_specs_can_replay_a_change_of_members(tmp_path: Path) -> None:
     (tmp_path / "traces").mkdir()
-    (tmp_path / "traces/n1.1.ndjson").write_text('{"event":"Start","schema":2,"cluster_id":"c"}\n{"event":"Enter"}\n')
+    (tmp_path / "traces/n1.1.ndjson").write_text('{"event":"Start","schema":3,"cluster_id":"c"}\n{"event":"Enter"}\n')
     write_run_file(tmp_path, {}, spec_file("spec/cache/manifest.toml"))
     with chosen_specs(tmp_path, which=WhichSpecs.RECORDED) as chosen:
         assert recognised_manifest(tmp_path, (), chosen.installed) == chosen.installed / "membership/manifest.toml"

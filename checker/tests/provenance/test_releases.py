@@ -10,6 +10,7 @@ from typer.testing import CliRunner
 from checker.cli.main import app
 from checker.errors import Incompatible
 from checker.provenance.choice import current_manifest
+from checker.provenance.releases import other_release
 from checker.resources import spec_file, specs
 from checker.run_file import RUN_FORMAT
 from checker.tests.conftest import LockRun
@@ -85,9 +86,18 @@ def test_no_command_checks_an_earlier_run_against_the_installed_specs(run: Path,
     assert "66f85f9b" in without_verdict(command)
 
 
+@pytest.mark.parametrize(("others", "fits"), [(2, True), (3, False)])
+def test_the_installed_specs_fit_the_schema_2_unless_a_run_mixes_it_with_3(run: Path, others: int, fits: bool) -> None:
+    renumber_traces(unpack("2ea47b6b", run), 2)
+    earlier = (run / "traces/n3.1.ndjson").read_bytes()
+    renumber_traces(unpack("2ea47b6b", run), others)
+    (run / "traces/n3.1.ndjson").write_bytes(earlier)
+    assert (other_release(run) == "") == fits
+
+
 def test_a_single_earlier_trace_among_current_ones_prevents_a_verdict(run: Path) -> None:
     earlier = (unpack("2ea47b6b", run) / "traces/n3.1.ndjson").read_bytes()
-    renumber_traces(run, 2)
+    renumber_traces(run, 3)
     assert current_manifest(run) == spec_file(REGISTER)
     (run / "traces/n3.1.ndjson").write_bytes(earlier)
     output = without_verdict("verify run")
@@ -126,7 +136,7 @@ def test_the_reports_on_an_earlier_run_still_go_where_the_user_asks(run: Path) -
 def test_other_specs_check_the_traces_of_an_earlier_run_but_todays_model_does_not_judge_its_history(run: Path) -> None:
     saved = (unpack("2ea47b6b", run) / "verdict.json").read_bytes()
     manifest = shutil.copytree(specs(), Path("then")) / "register/manifest.toml"
-    manifest.write_text(manifest.read_text().replace('"schema"\nversion = 2', '"schema"\nversion = 1'))
+    manifest.write_text(manifest.read_text().replace('"schema"\nversion = 3', '"schema"\nversion = 1'))
     assert CliRunner().invoke(app, f"verify run --manifest {manifest}").exit_code == 2
     verdict = read_verdict(run / "rechecked/verdict.json")
     assert verdict.check(TRACE).observations and "earlier release" in verdict.check(HISTORY).reasons[0]
@@ -136,7 +146,7 @@ def test_other_specs_check_the_traces_of_an_earlier_run_but_todays_model_does_no
 @pytest.mark.parametrize("command", ["verify", "verify --specs recorded", "history", "audit", "explore"])
 @pytest.mark.parametrize("newer", ["run.json", "verdict.json", "traces"])
 def test_a_newer_format_is_reported_and_nothing_is_changed(run: Path, command: str, newer: str) -> None:
-    renumber_traces(unpack("2ea47b6b", run), 3 if newer == "traces" else 2)
+    renumber_traces(unpack("2ea47b6b", run), 4 if newer == "traces" else 3)
     if newer != "traces":
         change(run / newer, schema={"run.json": RUN_FORMAT, "verdict.json": SCHEMA}[newer] + 1, nodes=3, checks=3)
     assert "is from a later release" in without_verdict(f"{command} run")

@@ -26,10 +26,11 @@ def verdict_of(folder: Path, action: str, more: str = "", spec: str = "") -> Ver
     """Return the verdict on a log with one step, after which the counter is 1."""
     (folder / "C.tla").write_text(SPEC)
     (folder / "log.ndjson").write_text('{"event": "Step", "up": true}\n{"event": "Look", "x": 1}\n')
+    fields = "up = 'value'" if "e.up" in action else ""
     (folder / "m.toml").write_text(
         f"name = 'C'\nvary_fields = false\nbranching = true\nlog = {{}}\n{more}\n"
         f"spec = {{ module = 'C', observe = {{ x = 'x' }} {spec} }}\nevent.Look.fields = {{ x = 'value' }}\n"
-        f"event.Step = {{ action = '''{action}''', fields = {{ up = 'value' }} }}\n"
+        f"event.Step = {{ action = '''{action}''', fields = {{ {fields} }} }}\n"
     )
     return verify(folder / "log.ndjson", Options(folder / "m.toml"))
 

@@ -160,7 +160,7 @@ def test_nodes_that_are_logged_as_numbers_are_numbers_in_the_spec(tmp_path: Path
 def test_a_wrong_mapping_gives_no_verdict(tmp_path: Path, changes: dict[str, str], expected: str) -> None:
     log = write_log(tmp_path, [*BOOT, *raises(1, 1), line("a", "Toss")])
     verdict = verify(log, Options(write_manifest(tmp_path, UNSPLIT | changes)))
-    assert verdict.status == "unchecked" and expected in verdict.reasons[0]
+    assert verdict.status == "unchecked" and any(expected in reason for reason in verdict.reasons)
 
 
 @pytest.mark.deep

@@ -127,5 +127,6 @@ def test_traces_beyond_the_limit_on_mismatches_are_reported_as_not_checked(
 @pytest.mark.deep
 @pytest.mark.parametrize(("name", "field"), [("Look", "v"), ("Note", "v"), ("One", "mode"), ("One", "to")])
 def test_a_canary_with_an_invented_value_counts_as_refused(tmp_path: Path, name: str, field: str) -> None:
-    verdict = checked(tmp_path, [event(name, 2) | {"mode": "on", "to": "system"}] * 3, canary(name, field))
+    lines = [event("Add", 1) | {"count": 0}, *[event(name, 2) | {"mode": "on", "to": "system"}] * 3]
+    verdict = checked(tmp_path, lines, canary(name, field))
     assert (verdict.status, verdict.replay.canary, verdict.replay.coverage[name]["all"]) == ("accepted", True, 3)

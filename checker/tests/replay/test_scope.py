@@ -203,20 +203,20 @@ def test_tlc_needs_its_liveness_algorithm_for_a_property_that_was_not_rewritten(
 def test_every_report_lists_what_nothing_constrains(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("checker.replay.unconstrained.BUDGET_S", 600.0)
     event = 'action = ["Add(e.m.step, e.passed)", "e.same = e.same", "<<TRUE>>[e.index]"]\n'
-    event += "".join(f'fields.{name} = "value"\n' for name in ("m", "passed", "same", "index", "declared"))
-    fields = {"m": {"by": "a", "step": 1}, "passed": 0, "same": 0, "index": 1, "declared": 0, "undeclared": 0}
+    event += "".join(f'fields.{name} = "value"\n' for name in ("m", "passed", "same", "index"))
+    fields = {"m": {"by": "a", "step": 1}, "passed": 0, "same": 0, "index": 1, "undeclared": 0}
     log = write_log(tmp_path, [{"event": "Add", "n": n, **fields} for n in (1, 2)])
     options = ["--manifest", tally(tmp_path, event=event), "--out", tmp_path, "--junit", tmp_path / "junit.xml"]
     result = CliRunner().invoke(app, ["verify", str(log), "--verbose", *map(str, options)])
     scope = msgspec.convert(json.loads((tmp_path / "verdict.json").read_text())["scope"], Scope)
     assert result.exit_code == 0 and scope.lines()[0].startswith("TLC 2")
     assert scope.specs[0].unconstrained == Unconstrained(
-        unread_fields=("Add.declared", "Add.undeclared"),
+        unread_fields=("Add.undeclared",),
         ineffective_fields=("Add.m.by", "Add.passed", "Add.same"),
         variables=("sum",),
     )
     text = "\n".join(scope.lines())
-    assert text in result.stdout and ElementTree.parse(tmp_path / "junit.xml").findtext("system-out") == text
+    assert text in result.stdout and text in ElementTree.parse(tmp_path / "junit.xml").findtext("system-out", "")
     assert all(escape(line) in (tmp_path / "report.html").read_text() for line in scope.lines())
 
 

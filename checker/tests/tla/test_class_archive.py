@@ -3,8 +3,9 @@
 import subprocess
 from pathlib import Path
 
-from checker.tla import class_archive, tlc, tlc_defects
-from checker.tla.java_locale import java_environment
+from checker.tla import class_archive, tlc
+from checker.tla.defects import probe
+from checker.tla.java_isolation import java_environment
 
 
 def test_java_takes_tlc_from_the_archive() -> None:
@@ -26,7 +27,7 @@ def test_a_patch_that_is_made_again_does_not_invalidate_the_archive(tmp_path: Pa
     """Two first runs may both make the patch, and Java ignores an archive if the time or size of a jar has changed."""
     jar, versions = tlc.locate().jar, set()
     for folder in (tmp_path / "first", tmp_path / "second"):
-        tlc_defects.examine(jar, "digest", folder, lambda module, patch: "TLC2 Version 2.15")
+        probe.examine(jar, "digest", folder, lambda module, patch: "TLC2 Version 2.15")
         (patch,) = folder.rglob("*.jar")
         versions.add((patch.stat().st_size, patch.stat().st_mtime_ns))
     assert len(versions) == 1

@@ -8,8 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from checker.errors import CannotCheck
 from checker.tla import tlc
-from checker.tla.libraries import COMMUNITY
+from checker.tla.libraries import COMMUNITY, dependencies, module_texts
 from checker.tla.literals import INTEGER_MAX, as_json, corrupted, literal
 from checker.tla.tla_value import parse
 
@@ -89,3 +90,26 @@ def test_tlc_can_tell_every_value_from_its_corruption(tmp_path: Path) -> None:
 def test_a_json_value_survives_as_a_literal_and_its_corruption_is_another(value: object) -> None:
     assert as_json(parse(literal(value))) == value
     assert literal(corrupted(value)) != literal(value)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_modules_and_configurations_are_read_as_windows_saves_them(tmp_path: Path, encoding: str) -> None:
+    (library := tmp_path / "library").mkdir()
+    files = {
+        tmp_path / "M.tla": '---- MODULE M ----\nEXTENDS L\nInit == x = "é"\nNext == x\' = x\n====\n',
+        library / "L.tla": '---- MODULE L ----\nVARIABLE x\nPlain == x # "é"\n====\n',
+        tmp_path / "M.cfg": "INIT Init\nNEXT Next\nINVARIANT Plain\n",
+    }
+    for file, text in files.items():
+        file.write_text(text, encoding=encoding, newline="\r\n")
+    result = tlc.run(tlc.locate(), tmp_path / "M.tla", tmp_path / "M.cfg", is_short=True, libraries=[library])
+    assert (result.violated, result.error) == ("Plain", None)
+
+
+def test_a_module_in_a_legacy_encoding_is_an_error_only_if_it_is_needed(tmp_path: Path) -> None:
+    (tmp_path / "Old.tla").write_text("---- MODULE Old ----\n\\* Gödel\n====\n", encoding="cp1252")
+    texts = module_texts([tmp_path]) | {"Alone": "---- MODULE Alone ----", "User": "---- MODULE User ---- EXTENDS Old"}
+    assert list(dependencies(texts, "Alone")) == ["Alone"]
+    with pytest.raises(CannotCheck, match=r"Old.tla:2: is not UTF-8"):
+        dependencies(texts, "User")

@@ -164,9 +164,3 @@ def test_an_error_that_quotes_another_message_is_reported_whole() -> None:
     lines = ["STARTMSG 2105:1", "Evaluating failed.", "STARTMSG 2154:0", "No such file", "ENDMSG 2154", "ENDMSG 2105"]
     output = "\n".join(f"@!@!@{line} @!@!@" if "MSG" in line else line for line in lines)
     assert tlc.parse(output, 10, 0.0).error == "Evaluating failed.\n\nNo such file"
-
-
-def test_a_configuration_that_is_adapted_keeps_its_lines_and_its_mistakes() -> None:
-    config = 'INVARIENT A\nALIAS Show TYPO B \\* ALIAS\nCONSTANT S = "ALIAS x" CHECK_DEADLOCK\nFALSE\nINIT I'
-    lines = [line.split() for line in tlc.locate().features.adapted(config, "").splitlines()]
-    assert list(map(" ".join, lines)) == ["INVARIENT A", "TYPO B", 'CONSTANT S = "ALIAS x"', "", "INIT I"]

@@ -129,8 +129,10 @@ def test_spans_are_checked_by_the_spec(tmp_path: Path) -> None:
 def test_skipped_records_and_unused_fields_are_noted(tmp_path: Path) -> None:
     log = write_log(tmp_path, [line("a", "Raise", 1), line("a", "Queue", request=1), {}])
     log.write_text(log.read_text() + '{"level": "tr')
-    notes = "\n".join(read_traces(tmp_path, manifests.read(write_manifest(tmp_path, PLAIN))).notes)
-    for expected in (":4: the last line is truncated", "no event completed", "2 of 3 records", "the field 'coin'"):
+    traces = read_traces(tmp_path, manifests.read(write_manifest(tmp_path, PLAIN)))
+    notes = "\n".join(traces.notes)
+    assert traces.ignored == {"(log.where)": 1}
+    for expected in (":4: the last line is truncated", "no event completed", "the field 'coin'"):
         assert expected in notes
     assert "state.term" not in notes
 
@@ -150,7 +152,6 @@ def test_skipped_records_and_unused_fields_are_noted(tmp_path: Path) -> None:
         (LINKED, line("a", "Raise", id=2, after=2), "a cycle"),
         (order("clock"), line("a", "Raise", at="noon"), "correct order.field"),
         (order("field"), line("b", "Raise", at=0, after=1), "later by at"),
-        (OTLP, {"resourceSpans": 1}, "is not otlp"),
     ],
 )
 def test_a_line_that_does_not_fit_is_named(

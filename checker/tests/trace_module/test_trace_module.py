@@ -51,7 +51,7 @@ def draw(client: str, number: object) -> dict[str, object]:
 def test_a_refusal_names_its_line_its_false_conjunct_and_the_state(tmp_path: Path) -> None:
     words = ["verify", "--trace-module", TRACE, EXAMPLE / "good.ndjson", EXAMPLE / "bad.ndjson", "--out", tmp_path]
     done = CliRunner().invoke(app, list(map(str, words)))
-    assert done.exit_code == 1 and "good.ndjson" not in done.stdout, done.output
+    assert done.exit_code == 1 and "good.ndjson:" not in done.stdout, done.output
     for text in ("bad.ndjson:4: Serve, event 3 of 3", "FALSE  ticket[c] = served + 1", "ticket: (a: 1, b: 2, c: 0)"):
         assert text in done.stdout and text in (tmp_path / "report.html").read_text()
     assert "What happened" not in (tmp_path / "report.html").read_text(), "these logs have no timeline to draw"

@@ -6,10 +6,9 @@ initial_cluster:
     - {node_id: n3, bind_addr: "0.0.0.0:8080", advertise_addr: "n3:8080", disks: [{path: /disk/n3}]}
   replication: {factor: 3, min_write_replicas: 2}
 auth: {cluster_secret: "${AMBERIO_SECRET}"}
-native: {anonymous: true}  # anyone who reaches a node may read and write everything: the ports are those of this machine only
-s3: {anonymous: true}
+s3: {credentials_file: keys.yaml, simple_keys: true}  # gRPC needs simple keys
 grpc: {enabled: true}
-monitoring: {anonymous: [healthz, metrics]}
+monitoring: {anonymous: [healthz, metrics]}  # for Prometheus
 archive:
   archive_type: s3
   mode: write_back
@@ -18,4 +17,4 @@ archive:
     region: us-east-1
     endpoint: http://moto:9000
     allow_http: true
-    credentials: {access_key_id: only-to-look-at, secret_access_key: "${ARCHIVE_SECRET}"}
+    credentials: {access_key_id: moto, secret_access_key: "${ARCHIVE_SECRET}"}

@@ -1,4 +1,4 @@
-# What every node of six-nodes.yaml is given. For access keys, see docs/operate/access.md.
+# What every node of six-nodes.yaml is given.
 initial_cluster:
   nodes:
     - {node_id: n1, bind_addr: "0.0.0.0:8080", advertise_addr: "n1:8080", disks: [{path: /disk/n1}]}
@@ -11,6 +11,4 @@ initial_cluster:
 bodies:
   rs: {k: 4, m: 2}
 auth: {cluster_secret: "${AMBERIO_SECRET}"}
-s3: {anonymous: true}
-native: {anonymous: true}
-monitoring: {anonymous: [healthz, metrics]}
+s3: {credentials_file: keys.yaml}

@@ -1,15 +1,23 @@
 # Six nodes that store bodies as 4+2 shards, on one machine: to look at, not to keep data in.
 #
+#   . examples/deploy/compose/secrets.sh
 #   make image && docker compose --file examples/deploy/compose/six-nodes.yaml up --detach
 #   curl --fail --retry 10 --retry-all-errors http://127.0.0.1:8081/_/api/v1/healthz
-#   head -c 20M /dev/urandom | curl -T - http://127.0.0.1:8081/_/api/v1/blobs/videos/one
+#   head -c 20M /dev/urandom | curl --oauth2-bearer "$AMBERIO_ROOT_TOKEN" -T - http://127.0.0.1:8081/_/api/v1/blobs/videos/one
 #   docker compose --file examples/deploy/compose/six-nodes.yaml kill n1 n2
-#   curl -s http://127.0.0.1:8083/_/api/v1/blobs/videos/one | wc -c
+#   curl --oauth2-bearer "$AMBERIO_ROOT_TOKEN" -s http://127.0.0.1:8083/_/api/v1/blobs/videos/one | wc -c
 
 x-node: &node
   image: amberio
   environment:
-    AMBERIO_SECRET: ${AMBERIO_SECRET:-only-to-look-at-not-a-secret}
+    AMBERIO_SECRET: ${AMBERIO_SECRET:?read examples/deploy/compose/secrets.sh}
+    KEYS: >-
+      keys: [{access_key_id: root, root: true,
+      secret: "${AMBERIO_ROOT_SECRET:?read examples/deploy/compose/secrets.sh}",
+      token: "${AMBERIO_ROOT_TOKEN:?read examples/deploy/compose/secrets.sh}"}]
+  # The keys file must be private to the node's user, so each container writes its own.
+  tmpfs: ["/etc/amberio:uid=10001,mode=700"]
+  entrypoint: [sh, -c, 'umask 077 && echo "$$KEYS" > /etc/amberio/keys.yaml && exec amberio "$$@"', sh]
   stop_grace_period: 20s  # limits.lame_duck_s and drain_s
 
 services:

@@ -33,6 +33,7 @@ from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
 from impl.access.denials import Denied
 from impl.access.iam.directory import Directory
 from impl.access.policy_conditions import Signature
+from impl.access.principal import LookUpLoan, UncheckedLoan
 from impl.base import metrics
 from impl.base.environment import Clock
 from impl.base.s3_errors import (
@@ -145,6 +146,7 @@ class Verifier:
         simple_keys: Whether to accept plain-text credentials in the headers x-access-key and x-secret-key.
         signature_v2: Whether to accept Signature Version 2, provided that `verify` is given a resource.
         directory: The keys and sessions of IAM, or None if only the credentials file is used.
+        look_up_loan: The function that checks each use of a lent session. Without it, such a session may do nothing.
     """
 
     def __init__(
@@ -155,7 +157,9 @@ class Verifier:
         simple_keys: bool = False,
         signature_v2: bool = True,
         directory: Directory | None = None,
+        look_up_loan: LookUpLoan | None = None,
     ) -> None:
+        self._look_up_loan = look_up_loan
         self.directory = directory
         self.keys = keys
         self.stages = StageTimes(clock)
@@ -233,7 +237,7 @@ class Verifier:
             raise SignatureDoesNotMatch(f"Credential should be scoped to correct service: one of {QUERY_SERVICES}")
         _check_time(claim, now_s)
         _check_headers(claim, headers)
-        credential = await self._credential(claim.access_key_id, _token(pairs, headers))
+        credential = await self.credential(claim.access_key_id, _token(pairs, headers))
         self._check_signature(credential, claim, _texts(claim, method, "/", pairs, headers))
         return credential.identity
 
@@ -250,7 +254,7 @@ class Verifier:
             raise SignatureDoesNotMatch(f"Credential should be scoped to correct service: one of {REST_SERVICES}")
         _check_time(claim, now_s)
         _check_headers(claim, headers)
-        credential = await self._credential(claim.access_key_id, _token(pairs, headers))
+        credential = await self.credential(claim.access_key_id, _token(pairs, headers))
         self._check_signature(credential, claim, _texts(claim, method, quote(path), pairs, headers))
         return Verified(credential.identity, AuthKind.HEADER, payload_of(claim.payload, b"", None), ALGORITHM)
 
@@ -266,8 +270,8 @@ class Verifier:
             InvalidToken: The session token is invalid or revoked.
             ExpiredToken: The session has expired.
         """
-        credential = await self._credential(access_key_id, token)
-        if not hmac.compare_digest(credential.secret.encode(), secret.encode(errors="replace")):
+        credential = await self.credential(access_key_id, token)
+        if not hmac.compare_digest(credential.secret.encode(), secret.encode(errors="surrogatepass")):
             raise AccessDenied("x-secret-key is not the secret of x-access-key")
         return credential.identity
 
@@ -292,7 +296,7 @@ class Verifier:
             ExpiredToken: The session has expired.
         """
         self._check_scope(claim)
-        credential = await self._credential(claim.access_key_id, token)
+        credential = await self.credential(claim.access_key_id, token)
         return credential.identity, self._check_signature(credential, claim, texts)
 
     def _check_scope(self, claim: SignedCredentials) -> None:
@@ -324,7 +328,7 @@ class Verifier:
         """
         if not self._signature_v2:
             raise InvalidRequest(ONLY_SIGV4)
-        credential = await self._credential(claim.access_key_id, token)
+        credential = await self.credential(claim.access_key_id, token)
         if not any(version_2.fits(credential.secret, text, claim.signature) for text in texts):
             shown = texts[0].decode("latin-1")[:2048]
             raise SignatureDoesNotMatch(AWSAccessKeyId=claim.access_key_id[:128], StringToSign=shown)
@@ -343,7 +347,7 @@ class Verifier:
         _check_headers(claim, headers)
         self._check_scope(claim)
         passed("validate")
-        credential = await self._credential(claim.access_key_id, _token(pairs, headers))
+        credential = await self.credential(claim.access_key_id, _token(pairs, headers))
         passed("credential")
         key = self._check_signature(credential, claim, _texts(claim, method, path, pairs, headers))
         passed("signature")
@@ -392,12 +396,16 @@ class Verifier:
         key, secret = (headers.get(name, b"").decode("latin-1") for name in (SIMPLE_KEY, SIMPLE_SECRET))
         return await self.check_secret(key, secret, _token([], headers))
 
-    async def _credential(self, access_key_id: str, token: str) -> Credential:
+    async def credential(self, access_key_id: str, token: str) -> Credential:
+        """Return the secret and the current rights of a key or session. Raises as `Directory.credential` does."""
         if not token and (credential := self.keys.keys.find(access_key_id)) is not None:
             return credential
         if self.directory is None:
             raise InvalidToken() if token else InvalidAccessKeyId(AWSAccessKeyId=access_key_id[:128])
-        return await self.directory.credential(access_key_id, token)
+        credential = await self.directory.credential(access_key_id, token)
+        if token and self._look_up_loan and isinstance(loan := credential.identity.principal.loan, UncheckedLoan):
+            return credential.with_loan(await self._look_up_loan(loan.terms))
+        return credential
 
 
 def _token(pairs: Pairs, headers: Mapping[bytes, bytes]) -> str:

@@ -129,4 +129,4 @@ def _decoded(encoded: str) -> bytes:
 def fits(secret: str, text: bytes, signature: str) -> bool:
     """Return whether `signature` is the correct version 2 signature of a text. The comparison takes constant time."""
     right = base64.b64encode(hmac.digest(secret.encode(), text, "sha1"))
-    return hmac.compare_digest(right, signature.encode("latin-1", "replace"))
+    return hmac.compare_digest(right, signature.encode(errors="surrogatepass"))

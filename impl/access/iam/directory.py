@@ -17,7 +17,7 @@ from impl.access.iam.sessions import IamSession, Reference, SessionPolicies, Tem
 from impl.access.iam.store import START, AccountRegisters, AccountStore
 from impl.access.names import account_id
 from impl.access.policy import parse_identity
-from impl.access.principal import NOBODY
+from impl.access.principal import NOBODY, UncheckedLoan
 from impl.base.environment import Clock, Random
 from impl.base.s3_errors import ExpiredToken, InvalidAccessKeyId, InvalidToken
 from impl.keys.cluster_keys import ClusterKeys
@@ -56,7 +56,7 @@ class Directory:
         """Return the secret and the current rights of an access key, or of a session if `token` is not "".
 
         The result reflects every IAM change that was acknowledged before the call. Errors from reading accounts
-        propagate.
+        propagate. A session that was lent has an `UncheckedLoan`, which `Verifier.credential` replaces.
 
         Raises:
             InvalidAccessKeyId: The key is unknown or inactive, or its account is suspended.
@@ -102,6 +102,16 @@ class Directory:
         credential = await self.credential(identity.access_key_id)
         return IamSession(origin=identity.access_key_id, fingerprint=_fingerprint(credential))
 
+    async def identity_of(self, session: IamSession) -> Identity:
+        """Return the identity, with its current rights, of the caller whose session `session_of` has returned.
+
+        Expiry is not checked. Raises InvalidToken if the key, role or provider behind the session was revoked.
+        """
+        lookup = _Lookup(self.accounts, self.ring.keys)
+        if not session.expires_s:
+            return (await lookup.origin(session)).identity
+        return replace(await lookup.session(session), access_key_id=session.origin or session.name)
+
     async def issue(self, account: str, session: IamSession, duration_s: int) -> Temporary:
         """Create temporary credentials for a session in the named account, valid for `duration_s` from now.
 
@@ -116,7 +126,7 @@ class Directory:
         secret = derive_secret(self.random.token().encode(), self.random.token())
         return await seal_session(self.keys, session, new_key_id("ASIA", account, self.random.token()), secret)
 
-    async def vend(self, identity: Identity, policy: str | None, duration_s: int) -> Temporary:
+    async def vend(self, identity: Identity, policy: str | None, duration_s: int, loan: bytes = b"") -> Temporary:
         """Create temporary credentials that allow only what both the caller's own rights and `policy` allow.
 
         This method is for APIs that hand out access, as a catalog does for the files of one table. It requires no
@@ -124,11 +134,13 @@ class Directory:
 
         Args:
             policy: The JSON of a session policy, or None for no further restriction.
+            loan: The terms on which the credentials are lent, if they are meant for somebody other than `identity`.
 
         Raises:
             MalformedPolicy: The policy is invalid.
         """
         session = await self.session_of(identity)
+        session = replace(session, loan=session.loan or loan)
         if policy is not None:
             parse_identity(policy, "the session policy")
             session = replace(session, limits=(*session.limits, SessionPolicies(policy)))
@@ -142,6 +154,8 @@ class Directory:
             session, secret = open_session(self.keys, access_key_id, token)
             identity = replace(await lookup.session(session), access_key_id=access_key_id, token=token)
             credential, expires_s = Credential(identity, secret), session.expires_s
+            if session.loan:
+                credential = credential.with_loan(UncheckedLoan(session.loan))
         elif (found := await lookup.key(access_key_id)) is not None:
             credential = found
         else:
@@ -180,15 +194,18 @@ class _Lookup:
         principal = principals.of_key(account, key, self._is_operator(account))
         return Credential(Identity(access_key_id, account.name, issued=principal), account.secret_of(key))
 
+    async def origin(self, session: IamSession) -> Credential:
+        origin = await self.key(session.origin)
+        if origin is None or _fingerprint(origin) != session.fingerprint:
+            raise InvalidToken(_REVOKED)
+        return origin
+
     async def session(self, session: IamSession) -> Identity:
         if session.provider is not None:
             await self._entity(Provider, session.provider)
             parent = NOBODY
         else:
-            origin = await self.key(session.origin)
-            if origin is None or _fingerprint(origin) != session.fingerprint:
-                raise InvalidToken(_REVOKED)
-            parent = origin.identity.principal
+            parent = (await self.origin(session)).identity.principal
         for reference in session.roles:
             account, role = await self._entity(Role, reference)
             parent = principals.assumed(principals.of_holder(account, role, self._is_operator(account)), parent)

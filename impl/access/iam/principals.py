@@ -9,7 +9,7 @@ from impl.access.iam.sessions import IamSession, SessionPolicies
 from impl.access.names import account_id, sts_arn
 from impl.access.policy import Policy, deny_all, or_deny_all, parse_identity
 from impl.access.policy_conditions import iso_time, of_tags
-from impl.access.principal import BOUNDARY, Limit, Principal, bound_name, described, of_account
+from impl.access.principal import BOUNDARY, SESSION_POLICY, Limit, Principal, bound_name, described, of_account
 
 
 def of_holder(account: Account, holder: PolicyHolder, is_operator: bool) -> Principal:
@@ -66,7 +66,7 @@ def of_session(accounts: Sequence[Account], parent: Principal, session: IamSessi
     if session.name:
         arn, unique_id = named_session(parent.account, session)
         context["aws:userid"] = unique_id
-    limits = tuple(_limit(accounts, "session policy", policies) for policies in session.limits)
+    limits = tuple(_limit(accounts, SESSION_POLICY, policies) for policies in session.limits)
     names = {arn, bound_name(arn, session.roles[-1].unique_id)} if session.roles else {arn}
     return replace(parent, arn=arn, names=parent.names | names, context=context, limits=(*parent.limits, *limits))
 

@@ -48,6 +48,8 @@ class IamSession(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
         transitive: The names of the `tags` that pass on to the next assumed role.
         context: Further values of condition keys.
         issued_by: The STS action that issued the session, or "" if the server vended it.
+        loan: The terms on which a component has lent the session to another caller, or b"". Only that component can
+            decode them (`LookUpLoan`).
     """
 
     origin: str = ""
@@ -62,6 +64,7 @@ class IamSession(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     issued_by: str = ""
     issued_s: int = 0
     expires_s: int = 0
+    loan: bytes = b""
 
 
 class Temporary(msgspec.Struct, frozen=True):

@@ -2,10 +2,10 @@
 
 import operator
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, collapse_addresses, ip_address, ip_network
 from typing import Final, TypeVar
 
 import msgspec
@@ -21,6 +21,8 @@ T = TypeVar("T")
 
 NARROW_PREFIX_BITS: Final = {4: 8, 6: 32}
 """The minimum prefix length, by IP version, of a network that is small enough not to count as public access."""
+NARROW_NETWORKS_MAX: Final = 8
+"""The number of networks of the size in `NARROW_PREFIX_BITS` that a policy may admit in total without being public."""
 VALUE_CHARS_MAX: Final = 4096
 """The maximum length of a request's value that a condition can test. Tests for exact equality have no limit."""
 _NAMING_CALLERS: Final = frozenset((
@@ -101,6 +103,17 @@ class PolicyCondition(msgspec.Struct, frozen=True, eq=False):
         return self.key == "aws:sourceip" and all(
             network is not None and network.prefixlen >= NARROW_PREFIX_BITS[network.version] for network in networks
         )
+
+
+def admit_too_many_addresses(narrowing: Iterable[PolicyCondition]) -> bool:
+    """Return whether narrow conditions on `aws:SourceIp` together admit so many addresses that access is public."""
+    networks = [ip_network(value, strict=False) for condition in narrowing for value in condition.values]
+    ipv4 = collapse_addresses(each for each in networks if isinstance(each, IPv4Network))
+    ipv6 = collapse_addresses(each for each in networks if isinstance(each, IPv6Network))
+    return any(
+        sum(2.0 ** (NARROW_PREFIX_BITS[each.version] - each.prefixlen) for each in listed) > NARROW_NETWORKS_MAX
+        for listed in (ipv4, ipv6)
+    )
 
 
 def condition(name: str, key: str, values: Sequence[str], with_variables: bool) -> PolicyCondition:

@@ -6,7 +6,6 @@ A policy that we could not enforce exactly is refused when it is put, because ig
 it was meant to deny.
 """
 
-import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -19,8 +18,10 @@ from impl.access.names import ON_BUCKETS, ON_OBJECTS, S3_ARN, normalised
 from impl.access.policy.conditions import condition, known_key
 from impl.access.policy.patterns import PATTERN_CHARS_MAX, keys_in, matches, searched_chars
 from impl.access.policy.statements import ALLOW, DENY, Pick, Policy, Principals, Statement, deny_all
+from impl.access.policy.web_trust import check_subjects
 from impl.base.memoize import memoize
 from impl.base.s3_errors import MalformedPolicy
+from impl.base.text import parse_json
 
 Text = TypeVar("Text", str, bytes)
 
@@ -124,7 +125,7 @@ def parse_trust(document: str, label: str, is_stored: bool = False) -> Policy:
     The policy may name only `sts:` actions, and no resources. `label` names the policy in explanations.
 
     Raises:
-        MalformedPolicy: The policy is invalid, or could not be enforced exactly.
+        MalformedPolicy: The policy is invalid, could not be enforced exactly, or admits every token of an issuer.
     """
 
     def checked(parsed: _Statement) -> Principals:
@@ -134,7 +135,10 @@ def parse_trust(document: str, label: str, is_stored: bool = False) -> Policy:
             raise MalformedPolicy("AssumeRole policy may only specify STS AssumeRole actions.")
         return _principals(parsed, _TRUSTED)
 
-    return _policy(document.encode(), label, checked, "sts", is_stored)
+    policy = _policy(document.encode(), label, checked, "sts", is_stored)
+    if not is_stored:
+        check_subjects(policy.statements)
+    return policy
 
 
 def parse_attached(
@@ -228,26 +232,13 @@ def _document(document: bytes) -> _Document:
     if len(document) > POLICY_BYTES_MAX:
         raise MalformedPolicy(f"The policy has {len(document)} bytes; up to {POLICY_BYTES_MAX} are allowed")
     try:
-        raw = json.loads(document.decode(), object_pairs_hook=_once_each, parse_constant=_no_constant)
-        msgspec.json.encode(raw)  # refuses lone surrogates
-    except (ValueError, RecursionError):
-        raise MalformedPolicy("This policy contains invalid Json") from None
+        raw = parse_json(document.decode())
+    except ValueError as error:
+        raise MalformedPolicy(f"This policy contains invalid Json: {error}") from None
     try:
         return msgspec.convert(raw, _Document)
     except msgspec.ValidationError as error:
         raise MalformedPolicy(f"The policy is not valid: {error}") from None
-
-
-def _once_each(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Build a JSON object, refusing repeated names because parsers differ in which value they use."""
-    members = dict(pairs)
-    if len(members) < len(pairs):
-        raise ValueError("a name is repeated")
-    return members
-
-
-def _no_constant(name: str) -> None:
-    raise ValueError(f"{name} is not JSON")
 
 
 def _statement(parsed: _Statement, number: int, principals: Principals | None, with_variables: bool) -> Statement:

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from impl.access.policy.conditions import PolicyCondition
+from impl.access.policy.conditions import PolicyCondition, admit_too_many_addresses
 from impl.access.policy.patterns import expanded, literal, matches
 from impl.access.policy_conditions import Context
 
@@ -204,14 +204,15 @@ class Policy:
 
         As in S3 ("The meaning of public"), a condition on the caller's address or name makes a statement private, but
         only if it selects specific addresses or names. Excluding some, or including half the Internet, is not enough.
+        The networks of all statements count together.
         """
-        return any(
-            statement.effect is ALLOW
-            and statement.principals is not None
-            and "*" in statement.principals.names
-            and not any(condition.narrows for condition in statement.conditions)
+        narrowing = [
+            [condition for condition in statement.conditions if condition.narrows]
             for statement in self.statements
-        )
+            if statement.effect is ALLOW and statement.principals is not None and "*" in statement.principals.names
+        ]
+        by_address = [each for each in narrowing if all(condition.key == "aws:sourceip" for condition in each)]
+        return not all(narrowing) or admit_too_many_addresses(each[0] for each in by_address)
 
 
 def deny_all(label: str, why: str) -> Policy:

@@ -8,8 +8,9 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from impl.access.credentials import ANONYMOUS, FILE_BYTES_MAX, Credentials, Identity, load
+from impl.access.credentials import ANONYMOUS, Credentials, Identity, load
 from impl.base.errors import ConfigError
+from impl.base.text import FILE_BYTES_MAX
 
 SECRET = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"
 
@@ -109,7 +110,7 @@ def test_a_file_that_is_not_there_or_much_too_long_is_refused(tmp_path: Path) ->
         load(tmp_path / "nowhere.yaml")
     with pytest.raises(ConfigError, match="cannot be read"):
         load(tmp_path)
-    with pytest.raises(ConfigError, match="not a credentials file"):
+    with pytest.raises(ConfigError, match="larger than the limit"):
         read(tmp_path, "#" * (FILE_BYTES_MAX + 1))
 
 

@@ -5,7 +5,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from impl.access.keys_file import KeysFile
+import pytest
+
+from impl.access.keys_file import KeysFile, read
 
 PASSES = 3
 
@@ -50,6 +52,34 @@ def test_the_configured_file_is_followed_whether_or_not_it_was_accepted(tmp_path
     fixed = "keys: [{access_key_id: AKIANEW, secret: a-secret-of-new}]"
     assert operator.edit(keys, lambda: old.write_text(fixed), lambda: new.write_text(fixed)) == ["new.yaml"]
     assert operator.edit(keys, lambda: new.chmod(0o600), new.unlink) == ["new.yaml"] * 2
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "kept"),
+    [
+        ("{access_key_id: AKIAUSER, secret: secret-of-user, name: ops, token: token-of-twenty-letters}", "5", "ROOT"),
+        ("secret-of-user", "short", "ROOT"),
+        ("token:", "tokn:", "ROOT"),
+        ("root: true", "root: no way", "USER"),
+        ("name: ops, root", "name: -, root", "USER"),
+        ("root: true", "root: true, unknown: 1", "ROOT USER"),
+        ("]", "", "ROOT USER"),
+        ("keys:", "kyes:", "ROOT USER"),
+    ],
+)
+def test_a_refused_file_revokes_the_keys_that_its_list_lacks(tmp_path: Path, old: str, new: str, kept: str) -> None:
+    file = tmp_path / "keys.yaml"
+    file.write_text(
+        "keys: [{access_key_id: AKIAROOT, secret: secret-of-root, name: ops, root: true},\n"
+        "  {access_key_id: AKIAUSER, secret: secret-of-user, name: ops, token: token-of-twenty-letters}]"
+    )
+    file.chmod(0o600)
+    keys = KeysFile(file)
+    keys.take_over(read(file))
+    file.write_text(file.read_text().replace(old, new))
+    asyncio.run(keys.revoke_unlisted(file))
+    assert [each.access_key_id.removeprefix("AKIA") for each in keys.ring.keys.identities()] == kept.split()
+    assert not keys.ring.keys.is_operator("ops")
 
 
 def test_a_file_that_could_not_be_reloaded_for_an_unexpected_reason_is_tried_again(tmp_path: Path) -> None:

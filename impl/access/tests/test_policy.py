@@ -441,6 +441,16 @@ def test_a_policy_is_public_if_it_allows_callers_that_it_does_not_name(statement
     assert parse(document, "bucket").is_public is public
 
 
+@pytest.mark.parametrize("network", ["{}.0.0.0/8", "2001:{}::/32"])
+@pytest.mark.parametrize(("numbers", "public"), [(range(8), False), (range(9), True), ([10] * 9, False)])
+def test_the_networks_of_a_policy_count_together(network: str, numbers: list[int], public: bool) -> None:
+    base = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*"}
+    networks = [network.format(number) for number in numbers]
+    for lists in ([networks], networks):
+        statements = [base | {"Condition": {"IpAddress": {"aws:SourceIp": each}}} for each in lists]
+        assert parse(json.dumps({"Statement": statements}).encode(), "bucket").is_public is public
+
+
 @pytest.mark.parametrize(
     "condition", [{"StringEquals": {"s3:prefix": "a"}}, {"StringEquals": {"aws:SourceVpc": "vpc-1"}}, {"Bool": {}}]
 )

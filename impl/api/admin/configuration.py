@@ -9,7 +9,7 @@ who owns the objects.
 """
 
 from contextlib import suppress
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -22,6 +22,7 @@ from impl.base.environment import Random
 from impl.base.errors import BadSeal, Conflict, InvalidArgument, KeyUnavailable
 from impl.base.model import BUCKETS_START, Attributes, Head, WholeBody
 from impl.base.s3_errors import AccessDenied
+from impl.base.text_limits import STORED
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.origin.definition import KEYS_START, Origin
@@ -42,7 +43,7 @@ RestoreResult = Literal["created", "replaced", "same", "different"]
 class Saved(msgspec.Struct, frozen=True):
     """The attributes and the body of one register (a replicated record) in a backup."""
 
-    attributes: Attributes
+    attributes: Annotated[Attributes, STORED]
     body: bytes
 
 
@@ -156,13 +157,14 @@ class ConfigurationAdmin:
         if head is None:
             if await self._node.awaits_import(f"{wanted.name}/"):
                 return "different"
-            wanted = replace(wanted, creation_id=token)  # a request to the deleted bucket must not reach this one
+            wanted = wanted.restored(token)  # a request to the deleted bucket must not reach this one
             wanted = replace(wanted, origin=_attaching(wanted.origin, self._node.quorum_time().latest_ms))
         else:
             found = buckets.of_head(wanted.name, head)
             if found.owner not in ("", wanted.owner) and not found.is_same(wanted):
                 return "different"  # another account has taken the name, and the objects are its own
             wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=found.created_ms)
+            wanted = wanted.with_documents(restrictions=found.restrictions)  # a backup has no tables or data filters
             if _attaching(wanted.origin) == _attaching(found.origin):
                 wanted = replace(wanted, origin=found.origin)
             if wanted == found:

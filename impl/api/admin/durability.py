@@ -1,9 +1,10 @@
-"""The admin operations that verify the stored copies of all registers, the log tier, and the encryption keys.
+"""The admin operations that verify the copies and references of all registers, the log tier, and the encryption keys.
 
 See docs/operate/membership.md.
 """
 
 from collections.abc import Iterator
+from functools import partial
 
 import msgspec
 
@@ -23,6 +24,7 @@ from impl.services.encryption.rotation import sealed_in, walk_sealed
 from impl.services.encryption.service import Encryption
 from impl.services.external_log import ExternalLog
 from impl.services.objects.uploads import destination_of
+from impl.services.references import Referrers, check_references
 from impl.services.stores import require_all_logs
 
 
@@ -57,8 +59,15 @@ class DurabilityAdmin:
     """The section of the admin API that verifies stored copies. `log` is None if the node has no log tier."""
 
     def __init__(
-        self, node: TieredNode, moves: Moves, log: ExternalLog | None, keys: ClusterKeys, encryption: Encryption
+        self,
+        node: TieredNode,
+        moves: Moves,
+        log: ExternalLog | None,
+        keys: ClusterKeys,
+        encryption: Encryption,
+        referrers: Referrers,
     ) -> None:
+        self._check_references = partial(check_references, node, referrers)
         self._node = node
         self._moves = moves
         self._log = log
@@ -68,7 +77,8 @@ class DurabilityAdmin:
     @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
     async def count(self, params: Count) -> Durability:
         """Have a node start verifying all copies of all stored data, unless it is already doing so."""
-        return self._moves.count_copies(repairs=params.repairs, checks=(self._check_logs, self._check_keys))
+        checks = self._check_logs, self._check_keys, self._check_references
+        return self._moves.count_copies(repairs=params.repairs, checks=checks)
 
     @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
     async def counted(self, params: OfNode) -> Durability:

@@ -22,7 +22,9 @@ import msgspec
 from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, Right, json_response, read_body
 from impl.base.errors import InvalidArgument
+from impl.base.request_audit import announce_change
 from impl.base.request_scope import reserve_decoded
+from impl.base.text_limits import check_nesting, check_texts
 
 PREFIX: Final = "/_admin/v1"
 BODY_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -80,6 +82,7 @@ class Endpoint:
         if "params" in self.types:
             given["params"] = await self._params(request)
             request.details = _without_texts(given["params"])
+        await announce_change()
         result = await run(**given)
         return result if isinstance(result, Response) else json_response(200, result, (NO_STORE,))
 
@@ -92,15 +95,17 @@ class Endpoint:
             raise InvalidArgument(f"{self.name}: a presigned URL does not sign the body; put all fields in its query")
         in_query = {name: value for name, value in query.items() if not name.lower().startswith("x-amz-")}
         try:
+            check_nesting(body)
             in_body = msgspec.json.decode(body or b"{}", type=dict[str, Any])
+            check_texts(in_body, self.types["params"])
             fields = in_query | in_body | self._in_path(request)  # the path last: the permission was checked for it
             return msgspec.convert(fields, self.types["params"], strict=False)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        except (msgspec.DecodeError, ValueError) as error:
             raise InvalidArgument(f"{self.name}: {str(error)[:200]}; see {PREFIX}/openapi.json") from None
 
     def _in_path(self, request: Request) -> dict[str, str]:
         segments = zip(reversed(self.path.split("/")), reversed(request.path.split("/")), strict=False)
-        return {name[1:-1]: unquote(value) for name, value in segments if name.startswith("{")}
+        return {name[1:-1]: unquote(value, errors="strict") for name, value in segments if name.startswith("{")}
 
 
 def endpoint(method: str, path: str, name: str, needs: tuple[str, ...] | None = None) -> Callable[[Method], Method]:

@@ -1,12 +1,14 @@
 """The admin operations that change the membership and report progress (docs/operate/membership.md)."""
 
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 
 import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.base.errors import AmberioError
+from impl.config.settings import Settings
 from impl.node.membership.calls import MoveProgress
 from impl.node.membership.changes import ChangePlan, MembershipChange, PaceChange
 from impl.node.membership.moves import Moves
@@ -45,11 +47,15 @@ class MembershipStatus(msgspec.Struct, frozen=True):
 
 
 class MembershipAdmin:
-    """The section of the admin API that shows and changes the cluster's membership."""
+    """The section of the admin API that shows and changes the cluster's membership.
 
-    def __init__(self, node_id: str, moves: Moves) -> None:
+    `configured` returns the settings that were last read from the node's file.
+    """
+
+    def __init__(self, node_id: str, moves: Moves, configured: Callable[[], Settings]) -> None:
         self._node_id = node_id
         self._moves = moves
+        self._configured = configured
 
     @endpoint("GET", "/membership", "GetMembership")
     async def status(self) -> MembershipStatus:
@@ -81,7 +87,7 @@ class MembershipAdmin:
     @endpoint("POST", "/membership", "ChangeMembership")
     async def change(self, params: MembershipChange) -> ChangePlan:
         """Add, remove or replace nodes, declare them dead, or change weights, racks or replication."""
-        return await self._moves.changes.change(params)
+        return await self._moves.changes.change(params, may_grow=len(self._configured().nodes) > 1)
 
     @endpoint("PUT", "/membership/pace", "PutMovePace")
     async def set_pace(self, params: PaceChange) -> Pace:

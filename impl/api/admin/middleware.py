@@ -6,20 +6,15 @@ from typing import Final, Protocol
 import msgspec
 
 from impl.access.credentials import Identity
-from impl.api.admin.audit import Auditor, kind_of_write
+from impl.api.admin.audit import AuditedRequest, Auditor
 from impl.api.admin.limits import subjects_of
 from impl.api.http.exchange import Operation, Request, Response, failure_response
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
+from impl.base.request_audit import AUDIT
 from impl.services.admin.rate_limits import RateLimiter
 
-_READS: Final = ("GET", "HEAD", "OPTIONS")
 _REFUSED: Final = (401, 403)
-_WRITE_BY_GET: Final = ("iam_", "sts_", "sharing_")
-"""The name prefixes of operations that may need an audit record even if they are sent by GET.
-
-AWS's query protocol accepts any action by any method, and a query of a shared table hands out access.
-"""
 
 ResponseFilter = Callable[[Response], Response]
 
@@ -64,24 +59,22 @@ class Middleware:
         inner, limiter = route.operations[method], self._limits.limiter
         is_admin = inner.name.startswith(ADMIN)
         admit = self._admit_to_admin if is_admin else self._limits.admit
-        writes = method not in _READS
         filters = self._filters if method == "GET" else ()
 
         async def handle(request: Request) -> Response:
             request.admit = admit
+            audited = AuditedRequest(self._audit, request, inner.name)
+            AUDIT.set(audited)
             try:
                 response = await inner.handle(request)
             except Exception as error:
                 response = failure_response(request, inner, error)
             if limiter.limits and not is_admin and response.status != 503:
                 limiter.charge(subjects_of(request.identity), _body_bytes(request, response))
-            name = request.operation or inner.name
-            if writes or response.status in _REFUSED or name.startswith(_WRITE_BY_GET):
-                kind = (
-                    "denial" if response.status in _REFUSED else "change" if request.bypasses else kind_of_write(name)
-                )
-                if kind is not None and kind in self._audited:
-                    await self._audit.record(kind, name, request, response)
+            kind = "denial" if response.status in _REFUSED else audited.kind
+            if kind in self._audited or audited.attempt or audited.refused:
+                await self._audit.record(kind if kind in self._audited else None, audited, response)
+            del audited.request  # Tasks and timers that the request has started inherit AUDIT, and may live long.
             if filters and not (route.owns_host and route.owns(request.headers.get(b"host"))):
                 for apply in filters:
                     response = apply(response)

@@ -1,11 +1,22 @@
 """The admin operations that prepare the cluster for the loss of its site (docs/operate/recovery.md)."""
 
+import msgspec
+
 from impl.api.admin.endpoints import endpoint
 from impl.services.recovery.dry_runs import DryRuns
 from impl.services.recovery.exposure import Exposures
 from impl.services.recovery.losses import Exposure
 from impl.services.recovery.service import Checkpoints
 from impl.services.recovery.verification import RecoveryCheck
+
+
+class SaveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to save the checkpoint.
+
+    If `forget_outdated` is true, the cluster also stops reporting the outdated checkpoints that it cannot mark.
+    """
+
+    forget_outdated: bool = False
 
 
 class RecoveryAdmin:
@@ -22,9 +33,11 @@ class RecoveryAdmin:
         return await self._exposures.report()
 
     @endpoint("POST", "/recovery/checkpoint", "SaveCheckpoint")
-    async def save(self) -> Exposure:
+    async def save(self, params: SaveRequest) -> Exposure:
         """Save the cluster's state and all volumes at the origin now, and report what is still not recoverable."""
         await self._checkpoints.save_all()
+        if self._checkpoints.is_enabled:
+            await self._checkpoints.publisher.markers.retry(gives_up=params.forget_outdated)
         return await self._exposures.report()
 
     @endpoint("POST", "/recovery/verify", "VerifyRecovery")

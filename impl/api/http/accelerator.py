@@ -326,8 +326,11 @@ class _Parser:
             self.target += piece
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        if self.in_head and len(self.headers) <= HEADERS_MAX:  # else it is a trailer, or will be refused
-            self._header_bytes += len(name) + len(value) + 4
+        if not self.in_head:  # It is a trailer.
+            return
+        self._header_bytes += len(name) + len(value) + 4
+        # A head past a limit will be refused, and joining its repeated headers would take quadratic time.
+        if len(self.headers) <= HEADERS_MAX and self._header_bytes <= self._connection.frontend.limits.header_bytes_max:
             name, value = name.lower(), value.strip(OWS)
             earlier = self.headers.get(name)
             self.headers[name] = value if earlier is None else earlier + b"," + value

@@ -12,6 +12,7 @@ import msgspec
 
 from impl.base.errors import AmberioError, InvalidArgument, InvalidPath, RangeNotSatisfiable
 from impl.base.model import PATH_BYTES_MAX, SYSTEM_START, PathError, normalise_path
+from impl.base.text_limits import TEXT_CHARS_MAX, check_nesting, check_texts, nfc
 from impl.services.objects.versions import is_version_id
 
 WRITE_ID: Final = re.compile(r"[\x20-\x7e]{1,128}")
@@ -55,7 +56,10 @@ def list_prefix(text: str) -> str:
     Raises:
         InvalidArgument: The prefix has a control character, or is too long.
     """
-    prefix = re.sub("/+", "/", unicodedata.normalize("NFC", text)).lstrip("/")
+    try:
+        prefix = re.sub("/+", "/", nfc(text)).lstrip("/")
+    except ValueError as error:
+        raise InvalidArgument(f"the prefix is too long: {error}") from None
     if any(unicodedata.category(character) == "Cc" for character in prefix):
         raise InvalidArgument(f"the prefix {text[:200]!r} has a control character; use printable characters only")
     if len(prefix.encode()) > PATH_BYTES_MAX:
@@ -120,10 +124,16 @@ def is_number(text: str, low: int = 0, high: int = 10**DIGITS_MAX) -> bool:
 
 
 def json_body(body: bytes, kind: type[T], error: type[AmberioError] = InvalidArgument) -> T:
-    """Decode a JSON body as the type `kind`, or raise `error` if that fails. An empty body counts as `{}`."""
+    """Decode a JSON body as the type `kind`, or raise `error` if that fails. An empty body counts as `{}`.
+
+    The body must also keep to the limits on nesting and on texts (`text_limits.py`).
+    """
     try:
+        check_nesting(body)
+        if len(body) > TEXT_CHARS_MAX:
+            check_texts(msgspec.json.decode(body), kind)
         return msgspec.json.decode(body or b"{}", type=kind)
-    except (msgspec.DecodeError, ValueError, RecursionError) as cause:
+    except (msgspec.DecodeError, ValueError) as cause:
         raise error(f"the body is not valid: {str(cause)[:200]}") from None
 
 

@@ -90,6 +90,7 @@ class Request:
         "source_ip",
         "span",
         "tls_version",
+        "unless_root",
         "version",
         "written",
     )  # fmt: skip
@@ -118,6 +119,8 @@ class Request:
         self.operation: str | None = None
         self.error_code: str | None = None
         self.admit: Callable[[Identity], None] | None = None
+        self.unless_root: AmberioError | None = None
+        """The error with which `signed_by` refuses any sender but a root key, or None if all may go on."""
         self.resource = self.details = ""
         self.early_headers: HeaderPairs | None = None
         self.bypasses = False
@@ -128,8 +131,11 @@ class Request:
 
         Raises:
             RateLimited: The sender has used up a limit.
+            AmberioError: The error in `unless_root`.
         """
         self.identity, self.account = identity, identity.owner
+        if self.unless_root is not None and not identity.root:
+            raise self.unless_root
         is_account(self.account)
         if self.admit is not None and identity.access_key_id:
             self.admit(identity)
@@ -275,7 +281,9 @@ async def respond_to(request: Request, operation: Operation) -> Response:
         arrival.max_age_s = _max_age_s(directives.lower())
     named = None
     if client_id := request.headers.get(CLIENT_REQUEST_ID):
-        CLIENT_REQUEST.set(named := ClientRequest(client_id[:CLIENT_REQUEST_ID_BYTES_MAX].decode(errors="replace")))
+        CLIENT_REQUEST.set(
+            named := ClientRequest(client_id[:CLIENT_REQUEST_ID_BYTES_MAX].decode(errors="backslashreplace"))
+        )
     try:
         return await operation.handle(request)
     except Exception as error:

@@ -77,7 +77,7 @@ def raw_headers(headers: HTTPHeaders) -> dict[bytes, bytes]:
 
 
 def sendable(fields: Sequence[Field]) -> Sequence[Field]:
-    """Return the header fields that are safe to send, with "?" for each character outside Latin-1.
+    """Return the header fields that are safe to send, with a backslash escape for each character outside Latin-1.
 
     Fields that contain a line end are dropped. Line ends are refused on input, but one that was stored nevertheless
     could end the response's head early, before the headers that protect a browser.
@@ -95,4 +95,4 @@ def head_bytes(start_line: ResponseStartLine, headers: HTTPHeaders) -> bytes:
 
 
 def _latin_1(text: str) -> str:
-    return text.encode("latin-1", "replace").decode("latin-1")
+    return text.encode("latin-1", "backslashreplace").decode("latin-1")

@@ -331,6 +331,8 @@ class Exchange(HTTPMessageDelegate):
             return
         if stream.is_throttled:
             self._check_input_buffer(stream)
+        if self.waiting_since_s is None:  # TCP may hold a client back for a while after this node was busy.
+            self._progress_s = now_s
         if self._pace is None or not stream.waited_for:
             self._pace = Pace(now_s, stream.received_bytes)
         if stream.waited_for and now_s - self._progress_s > stall_s:

@@ -23,6 +23,7 @@ from impl.api.iam.operations import ACTIONS, check_not_narrowed, perform
 from impl.api.iam.wire import IamResult, Parameters, as_json, as_xml
 from impl.api.s3.wire import error_responses
 from impl.base.errors import AmberioError, Overloaded
+from impl.base.request_audit import announce_change
 from impl.base.request_scope import parsed
 from impl.base.s3_errors import AccessDenied, InvalidAccessKeyId, InvalidToken
 from impl.origin.interface import TieredNode
@@ -73,7 +74,9 @@ class IamApi:
             body = await read_body(request, BODY_BYTES_MAX)
             parameters = await parsed(body, partial(Parameters.parse, request.query))
             name = parameters.text("Action")
-            result = await self.run(await self._call(request, name, parameters, body))
+            call = await self._call(request, name, parameters, body)
+            await announce_change()
+            result = await self.run(call)
         except AmberioError as error:
             self._verifier.add_reference(error, request.request_id)
             return _refusal(request, name, error)
@@ -142,6 +145,11 @@ class IamApi:
             result = await tenants.ACTIONS[name](self._tenants, call)
         call.parameters.refuse_unread()
         return result
+
+
+def late_refusal(request: Request, error: AmberioError) -> Response:
+    """Return the response for an error that arises after an IAM request has been executed."""
+    return _refusal(request, "", error)
 
 
 def _account_of(call: IamCall) -> str:

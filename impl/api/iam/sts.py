@@ -25,6 +25,7 @@ from impl.access.iam.records import ManagedPolicy, Role
 from impl.access.iam.sessions import IamSession, Reference, SessionPolicies
 from impl.access.names import account_id, sts_arn
 from impl.access.policy import parse_trust
+from impl.access.policy.web_trust import for_tokens_of
 from impl.access.policy_conditions import Context, of_requested_tags
 from impl.access.principal import Principal
 from impl.api.iam.call import IamCall, check_quota, keys_of_entity, requested_tags
@@ -130,7 +131,7 @@ class Sts:
     async def assume_role_with_web_identity(self, call: IamCall) -> IamResult:
         """Issue temporary credentials for a role in exchange for an OpenID token (AssumeRoleWithWebIdentity).
 
-        The request needs no access key. The role's trust policy must allow the token's provider and claims.
+        The request needs no access key. The role's trust policy must allow the token's provider and its subject.
         """
         account = await self._account_of_role(call)
         web = await self._issuers.verify(call.parameters.text("WebIdentityToken"), account)
@@ -138,7 +139,7 @@ class Sts:
         caller = Principal("", f"{web.provider.name}:{web.subject}", frozenset({f"Federated {arn}"}), web.claims)
         provider = Reference(account.name, web.provider.name, web.provider.unique_id)
         session = web.attributes.applied_to(IamSession(provider=provider))
-        role = _trusting(call, account, caller, of_requested_tags(session.tags), session)
+        role = _trusting(call, account, caller, of_requested_tags(session.tags), session, web.provider.name)
         kept = {key: value for key, value in web.claims.items() if key.rpartition(":")[2] in SESSION_CLAIMS}
         session = replace(session, context={**session.context, **kept, "aws:federatedprovider": arn})
         assumed = await self._assume(call, account, role, session)
@@ -183,10 +184,12 @@ class Sts:
         return {"Credentials": {**keys, "Expiration": date(issued.expires_s)}}
 
 
-def _trusting(call: IamCall, account: Account, caller: Principal, more: Context, session: IamSession) -> Role:
+def _trusting(
+    call: IamCall, account: Account, caller: Principal, more: Context, session: IamSession, issuer: str = ""
+) -> Role:
     """Return the role in the parameter `RoleArn`, or raise `AccessDenied` if the caller may not assume it.
 
-    A role that does not exist is refused in the same way.
+    A role that does not exist is refused in the same way. `issuer` names the provider of the caller's token, if any.
     """
     arn = call.parameters.text("RoleArn")
     role = account.at(Role, arn)
@@ -202,8 +205,9 @@ def _trusting(call: IamCall, account: Account, caller: Principal, more: Context,
     }
     properties = call.properties.with_parameters(known)
     also = [action for action, used in (("sts:TagSession", session.tags), ("sts:SetSourceIdentity", source)) if used]
-    protection = Protection(caller.account == account.name, trust, must_allow=True)
     for action in (call.action, *also):
+        policy = for_tokens_of(issuer, trust) if trust and issuer and action == call.action else trust
+        protection = Protection(caller.account == account.name, policy, must_allow=True)
         if not (verdict := evaluate(caller, request_of(caller, action, arn, account.name, properties), protection)):
             raise not_authorized(caller, account.name, verdict)
     assert role is not None

@@ -12,6 +12,7 @@ import msgspec
 from impl.access.iam.errors import ValidationError
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.text import xml_text
+from impl.base.text_limits import TEXT_CHARS_MAX
 
 IamResult = Mapping[str, object]
 """A response structure of AWS's service model, by member name. Members that are None are not sent."""
@@ -71,13 +72,15 @@ class Parameters:
         """Parse the parameters in a query string and a form body, omitting the `X-Amz-` ones of a presigned URL.
 
         Raises:
-            ValidationError: The form is not UTF-8, has too many fields, or repeats a parameter.
+            ValidationError: The form is not UTF-8, has too many fields or too long a field, or repeats a parameter.
         """
         try:
             form = f"{query}&{body.decode()}"
             pairs = parse_qsl(form, keep_blank_values=True, errors="strict", max_num_fields=PARAMETERS_MAX)
         except ValueError:
             raise ValidationError(f"The request must be a form in UTF-8 with up to {PARAMETERS_MAX} fields.") from None
+        if any(len(text) > TEXT_CHARS_MAX for pair in pairs for text in pair):
+            raise ValidationError(f"A parameter has more than {TEXT_CHARS_MAX} characters; shorten it.")
         if len(dict(pairs)) < len(pairs):
             raise ValidationError("A parameter is given twice; give it once.")
         return cls({name: value for name, value in pairs if not name.startswith("X-Amz-")})

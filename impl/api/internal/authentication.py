@@ -17,6 +17,7 @@ from impl.api.http.exchange import Handler, Request, Response, error_response, r
 from impl.base.environment import Clock, Random
 from impl.base.errors import DigestMismatch, Overloaded, Unauthorised
 from impl.base.model import PART_BYTES
+from impl.base.request_audit import announce_change
 from impl.base.requester import is_account
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
 
@@ -58,6 +59,7 @@ class NodesOnly:
             if hashlib.sha256(body).hexdigest() != digest:
                 raise DigestMismatch("the body is not the one that was signed; nothing was done")
             request.body = body
+            await announce_change()
             return await handle(request)
 
         return checked

@@ -1,6 +1,6 @@
 """The native API for clients, under /_/api/v1 (docs/reference/native-api.md)."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from email.utils import formatdate
 from typing import Final
@@ -97,8 +97,9 @@ class DiskItem(msgspec.Struct, frozen=True):
 class HealthResponse(msgspec.Struct, frozen=True, omit_defaults=True):
     """The body of a successful response to `healthz`.
 
-    `status` is "ok", or "degraded" if a disk of the node has failed or is full, or if the origin cannot be used. In the
-    last case, `archive` is "away". `disks` is present only if the node has several disks, or if one is not healthy.
+    `status` is "ok", or "degraded" if a disk of the node has failed or is full, if its last reload was refused, or if
+    the origin cannot be used. In the last case, `archive` is "away". `disks` is present only if the node has several
+    disks, or if one is not healthy.
     """
 
     status: str
@@ -132,11 +133,13 @@ class SlotResponse(msgspec.Struct, frozen=True):
 class NativeApi:
     """The request handlers of the native API on one node.
 
-    Set `draining` when the node is about to stop, so that its health check fails.
+    Set `draining` when the node is about to stop, so that its health check fails. `reload_trouble` returns a message
+    while the node refuses a changed file of its configuration.
     """
 
-    def __init__(self, buckets: Buckets) -> None:
+    def __init__(self, buckets: Buckets, reload_trouble: Callable[[], str | None]) -> None:
         self._buckets = buckets
+        self._reload_trouble = reload_trouble
         self._node = buckets.node
         self.draining = False
 
@@ -222,22 +225,29 @@ class NativeApi:
         source = WholeBody(body) if isinstance(body, bytes) else body
         source = await quotas.admit(bucket, path, source, lambda earlier: earlier.write_id == write_id)
         inline_bytes_max = 0 if is_versioned else INLINE_BODY_BYTES_MAX
-        stored, attributes = await self._buckets.encryption.store_in(bucket, path, source, inline_bytes_max)
-        if bucket is not None:
-            same = write_id, stored.etag
-            await quotas.reserve(
-                bucket, path, stored.size_bytes, lambda earlier: (earlier.write_id, earlier.etag) == same
-            )
+        encryption = self._buckets.encryption
+        stored, attributes = await encryption.store_in(bucket, path, source, inline_bytes_max, write_id=write_id)
         if owner:
             attributes += ((OBJECT_ACL, encode_acl(Acl(PRIVATE.grants, owner))),)
-        return await writer.write(
-            path,
-            stored,
-            condition=condition,
-            write_id=write_id,
-            content_type=content_type,
-            attributes=attributes + of_version,
-            versioned=is_versioned,
+
+        async def commit(condition: Condition) -> Written:
+            if bucket is not None:
+                await self._buckets.guard.require_same(bucket)
+            return await writer.write(
+                path,
+                stored,
+                condition=condition,
+                write_id=write_id,
+                content_type=content_type,
+                attributes=attributes + of_version,
+                versioned=is_versioned,
+            )
+
+        if bucket is None:
+            return await commit(condition)
+        same = write_id, stored.etag
+        return await quotas.commit(
+            bucket, path, stored.size_bytes, condition, commit, lambda earlier: (earlier.write_id, earlier.etag) == same
         )
 
     async def delete(self, request: Request) -> Response:
@@ -411,7 +421,7 @@ class NativeApi:
         are_healthy = all(disk.status == "healthy" for disk in disks)
         archive = "away" if node.origin_trouble() else ""
         response = HealthResponse(
-            "ok" if are_healthy and not archive else "degraded",
+            "ok" if are_healthy and not archive and not self._reload_trouble() else "degraded",
             node.node_id,
             node.cluster_id,
             node.incarnation,

@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import unquote_plus
 
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
-from impl.access.authorizer import Authorizer, check_owner, require
+from impl.access.authorizer import PAYER, Authorizer, check_owner, check_payer, require
 from impl.access.policy_conditions import RequestProperties
 from impl.api.http import arguments
 from impl.api.http.body import BodyStream, require_digest
@@ -118,6 +118,8 @@ class AccessGuard:
                 if not (verdict := authorizer.decide(action, right.key, right.version_id)):
                     refusal = self._refusal(verified, f"{action} in the bucket {right.bucket} is not allowed")
                     raise authorizer.refusal(verdict, str(refusal))
+            if authorizer.bucket.documents.requester_pays and not name.startswith(ADMIN):
+                check_payer(verified.identity, authorizer.bucket.owner, request.header(PAYER.encode()))
             check_body(request, verified.payload)
             request.bucket = authorizer.bucket
             claim_share(self._buckets.origin_id_of(authorizer.bucket, right.key))

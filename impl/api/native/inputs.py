@@ -28,9 +28,8 @@ _REVEALING: Final = frozenset({b"if-match", b"x-amberio-if-generation"})
 OWNER_EXPECTED: Final = b"x-amz-expected-bucket-owner"
 _AMZ: Final = b"x-amz-"
 _SIGNING: Final = ("algorithm", "credential", "date", "expires", "signedheaders", "signature", "security-token")
-_KNOWN: Final = frozenset(
-    (OWNER_EXPECTED, *(_AMZ + name for name in (b"content-sha256", b"date", b"security-token", b"user-agent")))
-)
+_HONOURED: Final = (b"content-sha256", b"date", b"request-payer", b"security-token", b"user-agent")
+_KNOWN: Final = frozenset((OWNER_EXPECTED, *(_AMZ + name for name in _HONOURED)))
 _UNSAFE: Final = (b"content-range", b"if-unmodified-since")
 """Standard HTTP headers that restrict a write, and that this API does not support."""
 _OF_PRESIGNED_URLS: Final = frozenset(

@@ -16,6 +16,7 @@ from impl.api.http.exchange import Operation, Request, Response, json_response, 
 from impl.api.http.routes import Route
 from impl.api.native.inputs import PAGING
 from impl.base.errors import InvalidArgument
+from impl.base.request_audit import announce_change
 from impl.services.buckets.service import Buckets
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket
@@ -88,9 +89,10 @@ class OwnershipApi:
             )
         give = partial(msgspec.structs.replace, owner=message.owner)
         bucket = await self._buckets.get(_name(request))
+        request.details = f"owner={message.owner}"
+        await announce_change()
         await self._buckets.change(bucket, give, self._buckets.random.token())
         log.info("bucket given", bucket=bucket.name, before=bucket.owner, owner=message.owner)
-        request.details = f"owner={message.owner}"
         return json_response(200, await self._owned(give(bucket)))
 
     async def _owned(self, bucket: Bucket) -> OwnedBucket:

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.access.authorizer import NEW_OBJECT, Authorizer, check_owner, require
+from impl.access.authorizer import NEW_OBJECT, PAYER, Authorizer, check_owner, check_payer, require
 from impl.access.condition_keys import FROM_UPLOAD, REQUESTED_TAG
 from impl.access.names import action_on, resource_of
 from impl.api.http.exchange import HeaderPairs
@@ -61,7 +61,6 @@ _FOR_HEADERS: Final = {
 """The additional permission that a write needs for each of these request headers."""
 _OWNER_EXPECTED: Final = "x-amz-expected-bucket-owner"
 _SOURCE_OWNER_EXPECTED: Final = "x-amz-source-expected-bucket-owner"
-_PAYER: Final = "x-amz-request-payer"
 _FOR_REPLICAS: Final = {
     "PutObject": "s3:ReplicateObject",
     "CreateMultipartUpload": "s3:ReplicateObject",
@@ -159,6 +158,8 @@ async def _authorize(call: S3Call, action: str) -> S3Call:
         if not authorizer.could("s3:DeleteObject", "s3:DeleteObjectVersion"):
             raise authorizer.refusal(authorizer.decide("s3:DeleteObject", "*"))
         return call
+    if action == "s3:ListBucket" and call.request.method == "HEAD":  # HeadBucket shows no keys
+        authorizer.ignore_restrictions()
     call = await _with_all_parameters(call, authorizer, action)
     if action == _WRITE:
         return await _admit_to_write(call, authorizer, named)
@@ -265,22 +266,17 @@ def masked(call: S3Call, error: AmberioError) -> AmberioError:
 
 
 def charged(call: S3Call) -> HeaderPairs:
-    """Enforce a bucket's Requester Pays setting, and return the response headers that confirm a charge.
-
-    Nobody is billed, but other accounts must agree to pay, as in S3. The result is empty for the bucket's owner, for
-    root keys, and if the setting is off.
+    """Enforce Requester Pays in a call's bucket and copy source, and return the headers that confirm any charge.
 
     Raises:
         AccessDenied: The requester must pay, but is anonymous or has not sent x-amz-request-payer.
     """
-    identity = call.verified.identity
-    if call.authorizer is None or not call.found.documents.requester_pays:
-        return ()
-    if identity.root or identity.owner == call.found.owner:
-        return ()
-    if identity.anonymous or call.headers.get(_PAYER, "").lower() != "requester":
-        raise AccessDenied(f"Requesters pay for this bucket: sign the request, and send {_PAYER}: requester.")
-    return (("x-amz-request-charged", "requester"),)
+    for each in (call.authorizer, call.source):
+        if each is None or not each.bucket.documents.requester_pays:
+            continue
+        if check_payer(call.verified.identity, each.bucket.owner, call.headers.get(PAYER)):
+            return (("x-amz-request-charged", "requester"),)
+    return ()
 
 
 def stamped(call: S3Call, operation: str) -> S3Call:

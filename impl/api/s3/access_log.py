@@ -101,7 +101,7 @@ def _redacted(argument: str) -> str:
 
 
 def _word(text: str | None, also_safe: str = "") -> str:
-    return quote((text or "-")[:FIELD_CHARS_MAX].encode("latin-1", "replace"), safe=_SAFE + also_safe)
+    return quote((text or "-")[:FIELD_CHARS_MAX].encode("latin-1", "backslashreplace"), safe=_SAFE + also_safe)
 
 
 def _quoted(text: str | None) -> str:

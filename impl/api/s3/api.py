@@ -32,6 +32,7 @@ from impl.api.s3.wire import control, forms, lock_headers
 from impl.api.s3.wire.error_responses import describe, error_xml
 from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
 from impl.base.errors import AmberioError, DiskFailed, OriginError, drop_tracebacks
+from impl.base.request_audit import announce_change
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.base.s3_errors import AccessDenied, S3Error
 from impl.config.apis import S3Settings
@@ -179,7 +180,7 @@ class S3Api:
         headers = tuple((name.title() if not name.startswith("x-") else name, value) for name, value in reply.headers)
         if reply.status in (204, 304):
             return Response(reply.status, headers)
-        resource = unquote(request.path.encode("latin-1"), errors="replace") if request.path else ""
+        resource = unquote(request.path.encode("latin-1"), errors="backslashreplace") if request.path else ""
         document = error_xml(error, resource, request.request_id, self._node.node_id)
         if control.is_request(request.path, request.headers):
             document = control.error_response(document)
@@ -228,6 +229,8 @@ class S3Api:
         if is_shared and row.name in dispatch.STREAMED and isinstance(request.body, BodyStream):
             request.body.throttle()
         self._require_servable(row.name, call)
+        if request.method not in ("GET", "HEAD"):
+            await announce_change(may_bypass=lock_headers.BYPASS in call.headers and row.name.startswith("Delete"))
         if sequences.AT in given:
             await sequences.go_back(call, row.name, self._node)
         if row.name.startswith("List"):

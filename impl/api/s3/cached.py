@@ -11,7 +11,7 @@ from impl.base.model import Attributes, Head
 from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.client.requests import OriginRequest, parse
-from impl.origin.definition import RESERVED, Origin, has_dot_segment, is_reserved
+from impl.origin.definition import RESERVED, Origin, has_dot_segment, is_hidden, is_reserved
 from impl.origin.pages.calls import Found
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.validation import CONTENT_TYPE_DEFAULT
@@ -34,8 +34,8 @@ def shared_bucket(call: S3Call, bucket: Bucket | None = None) -> SharedBucket:
     return call.backend.cache.shared(bucket.name, bucket.origin)
 
 
-def check_key(origin: Origin, key: str) -> None:
-    """Check that an object key can safely be sent to an origin.
+def check_key(origin: Origin, key: str, *, is_write: bool = False) -> None:
+    """Check that an object key can safely be sent to an origin, in a request that changes the object if `is_write`.
 
     Raises:
         KeyTooLong: The key is too long once the origin's prefix is added.
@@ -44,7 +44,7 @@ def check_key(origin: Origin, key: str) -> None:
     """
     if (excess := len((origin.location.prefix + key).encode()) - KEY_BYTES_MAX) > 0:
         raise KeyTooLong(f"with the prefix of the bucket's origin, the key is too long by {excess} bytes")
-    if is_reserved(key):
+    if is_reserved(key) if is_write else is_hidden(key):
         raise InvalidArgument(f"{RESERVED} is reserved at the origin of this bucket; use another key.")
     if origin.may_mistake(key):
         raise InvalidArgument(

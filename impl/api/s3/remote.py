@@ -69,6 +69,21 @@ class S3Remote:
         self._owner = {"x-amz-expected-bucket-owner": destination.account} if destination.account else {}
         self._common = {STAMP_HEADER: str(stamp), **self._owner}
 
+    async def require_order(self) -> None:
+        """Raise TargetUnavailable unless the destination reads the stamps of changes.
+
+        The probe is a part of an upload that does not exist, with a malformed stamp. It needs only the permissions of
+        replication, and changes nothing at any store.
+        """
+        url, headers = f"{self._url}{_of_upload('0')}&partNumber=1", {**self._owner, STAMP_HEADER: "probe"}
+        reply = await self._client.request(self._target, "PUT", url, headers, _EMPTY)
+        if _text(reply, "ArgumentName") != STAMP_HEADER:
+            raise TargetUnavailable(
+                f"the target {self._target.name} returned {reply.status} {_text(reply, 'Code')} to the probe for "
+                "ordered replication; if it is another store than Amberio, it may apply a change twice or out of "
+                "order, and needs allow_unordered: true"
+            )
+
     async def put(self, content: Content, lock: ObjectLock, on_upload: Callable[[str], Awaitable[None]]) -> str:
         """Copy a version to the destination, and return the version id that it has there.
 
@@ -179,4 +194,4 @@ def _span(content: Content, start: int, end: int) -> Body:
 
 def _text(reply: Reply, element: str) -> str:
     found = re.search(f"<{element}>([^<]{{0,1024}})".encode(), reply.body)
-    return found[1].decode(errors="replace") if found else ""
+    return found[1].decode(errors="backslashreplace") if found else ""

@@ -45,6 +45,7 @@ def test_both_apis_let_the_same_accounts_do_the_same(policy: list[dict[str, Any]
         apis = BothApis()
         assert await apis.request("alice", "PUT", "/the-bucket") == 200
         assert await apis.request("alice", "PUT", f"/the-bucket/{key}", body=b"x") == 200
+        assert await apis.request("alice", "DELETE", "/the-bucket", "publicAccessBlock") == 204
         if policy:
             document = json.dumps({"Statement": policy}).encode()
             assert await apis.request("alice", "PUT", "/the-bucket", "policy", document) == 204
@@ -71,6 +72,7 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_keys
     async def steps() -> None:
         apis = BothApis()
         assert await apis.request("alice", "PUT", "/the-bucket") == 200
+        assert await apis.request("alice", "DELETE", "/the-bucket", "publicAccessBlock") == 204
         some = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/other"}
         document = json.dumps({"Statement": some}).encode()
         assert await apis.request("alice", "PUT", "/the-bucket", "policy", document) == 204
@@ -130,6 +132,7 @@ def test_a_write_id_belongs_to_the_account_that_sends_it() -> None:
     async def steps() -> None:
         apis = BothApis()
         assert await apis.request("alice", "PUT", "/the-bucket") == 200
+        assert await apis.request("alice", "DELETE", "/the-bucket", "publicAccessBlock") == 204
         everybody = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/*"}
         document = json.dumps({"Statement": everybody}).encode()
         assert await apis.request("alice", "PUT", "/the-bucket", "policy", document) == 204

@@ -77,6 +77,7 @@ def test_deleted_paths_are_listed_on_request_to_those_who_may_list_versions(name
     async def steps(apis: BothApis) -> None:
         allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::the-bucket"}
         assert await apis.request("alice", "PUT", "/the-bucket") == 200
+        assert await apis.request("alice", "DELETE", "/the-bucket", "publicAccessBlock") == 204
         assert await apis.request("alice", "PUT", "/the-bucket", "policy", json.dumps({"Statement": [allow]}).encode())
         assert await apis.request("alice", "PUT", "/the-bucket/k") == 200
         assert await apis.request("alice", "DELETE", "/the-bucket/k") == 204

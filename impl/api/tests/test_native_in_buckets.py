@@ -42,6 +42,7 @@ async def version(apis: BothApis, status: str) -> None:
 
 async def allow(apis: BothApis, *statements: Mapping[str, object]) -> None:
     document = json.dumps({"Statement": statements}).encode()
+    assert await apis.request("alice", "DELETE", BUCKET, "publicAccessBlock") == 204
     assert await apis.request("alice", "PUT", BUCKET, "policy", document) == 204
 
 

@@ -1,6 +1,7 @@
 """O2: every erasure backend decodes each decodable set of shards, and any corruption of a shard is detected."""
 
 import random
+from collections.abc import Collection
 from importlib.util import find_spec
 from itertools import chain, combinations
 
@@ -37,6 +38,11 @@ def need(backend: str) -> None:
         pytest.skip(f"{backend} is not installed; it is optional, and has no wheel for this Python or processor")
 
 
+def rebuilt(shards: list[shard.Shard], wanted: Collection[int]) -> list[shard.Shard]:
+    pieces = {each.number: shard.Piece(each.digests, bytes(each.content)) for each in shards}
+    return shard.rebuilt(shards[0].stripe, pieces, wanted)
+
+
 def stripe_of(code: Code, content: bytes) -> PartRef:
     return PartRef(sha256([content]), len(content), code)
 
@@ -68,7 +74,7 @@ def test_any_range_is_read_from_the_sources_that_the_rules_choose(code: Code, bo
         assert not is_decodable(code, available)
         return
     assert chosen <= available
-    joined = b"".join(each.content for each in shard.rebuilt([shards[index] for index in chosen], wanted))
+    joined = b"".join(each.content for each in rebuilt([shards[index] for index in chosen], wanted))
     offset = wanted.start * codec.shard_bytes(code, len(body))
     assert joined[span.start - offset : span.stop - offset] == body[span.start : span.stop]
 
@@ -119,14 +125,14 @@ def test_a_rebuilt_shard_is_checked_against_the_checksum_from_its_write() -> Non
     shards = shard.split(stripe_of(CODES[0], b"a" * 64), [b"a" * 64])
     lying = shards[4]._replace(content=bytes(16))
     with pytest.raises(ChecksumMismatch, match="do not decode to what was written"):
-        shard.rebuilt([*shards[1:4], lying], [0])
+        rebuilt([*shards[1:4], lying], [0])
 
 
 def test_shards_of_different_writes_are_not_combined() -> None:
     stripe = stripe_of(CODES[0], b"a" * 64)
     right, forged = shard.split(stripe, [b"a" * 64]), shard.split(stripe, [b"b" * 64])
     with pytest.raises(ChecksumMismatch, match="different writes"):
-        shard.rebuilt([forged[0], *right[1:4]], range(4))
+        rebuilt([forged[0], *right[1:4]], range(4))
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,8 @@ class Wanted(msgspec.Struct, frozen=True):
 class Cluster(msgspec.Struct, frozen=True):
     """The content of the cluster record: the cluster's id, its initial parameters, and its initial placement.
 
-    `table[slot]` lists the replicas of a slot, preferred coordinator first.
+    `table[slot]` lists the replicas of a slot, preferred coordinator first. `cluster_id` is only the first part of the
+    id, a digest of `wanted`. The nodes add a random part when they first meet (impl/node/startup/bootstrap.py).
     """
 
     cluster_id: str
@@ -90,7 +91,7 @@ class _Record(msgspec.Struct, frozen=True):
 def open_cluster(file: ClusterFile, wanted: Wanted) -> tuple[Cluster, bool]:
     """Return the cluster that is recorded in a file, and whether this call created the record from `wanted`.
 
-    The cluster id is a digest of `wanted`, so nodes that start separately agree on it without communicating.
+    The record depends only on `wanted`, so nodes that start separately agree on it without communicating.
 
     Raises:
         ConfigError: The file is unusable, or differs from `wanted`. The message names each difference.
@@ -113,11 +114,16 @@ def recorded(cluster: Cluster) -> bytes:
 
 
 def understood(record: bytes, wanted: Wanted) -> Cluster:
-    """Decode a cluster record. Raises ConfigError if it is unreadable, or contradicts the configuration `wanted`."""
+    """Decode a cluster record. Raises ConfigError if it is corrupt, or contradicts the configuration `wanted`."""
     cluster = _decode(record)
     differences = differing(cluster.wanted, wanted)
     if differences:
         raise ConfigError("\n".join(differences))
+    # The record has no checksum, but all of it follows from its `wanted`.
+    if cluster.cluster_id != _cluster_id(cluster.wanted) or recorded(cluster) != record_of(cluster.wanted):
+        raise ConfigError(
+            "the persisted cluster configuration is corrupt; restore the file cluster.json from another disk or node"
+        )
     return cluster
 
 
@@ -170,7 +176,7 @@ def _cluster_id(wanted: Wanted) -> str:
 def _decode(content: bytes) -> Cluster:
     try:
         record = msgspec.json.decode(content, type=_Record)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise ConfigError(f"the persisted cluster configuration cannot be read: {error}; restore the file") from None
     if record.format != FORMAT:
         raise ConfigError(

@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
-from urllib.parse import urlsplit
 
 from impl.base.errors import ConfigError, RegistryUnavailable
+from impl.base.text_limits import split_url
 from impl.config.cluster import RegistrySettings
 from impl.etcd.client import EtcdClient, EtcdDenied, EtcdError, TransactionResult, get, has_value, put
 
@@ -16,7 +16,7 @@ class EtcdRegistry:
     def __init__(self, settings: RegistrySettings) -> None:
         self._settings = settings
         self._key = f"/{settings.namespace}/cluster".encode()
-        self.name = f"etcd at {', '.join(urlsplit(endpoint).netloc for endpoint in settings.etcd.endpoints)}"
+        self.name = f"etcd at {', '.join(split_url(endpoint).netloc for endpoint in settings.etcd.endpoints)}"
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
         key = self._key

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, cast
-from urllib.parse import urlsplit
 
 import redis
 
 from impl.base.errors import ConfigError, RegistryUnavailable
+from impl.base.text_limits import split_url
 from impl.config.cluster import RegistrySettings
 
 PORT: Final = 6379
@@ -17,7 +17,7 @@ class RedisRegistry:
     """An `ExternalRegistry` that keeps the cluster record in Redis. Each call blocks, and opens a new connection."""
 
     def __init__(self, settings: RegistrySettings) -> None:
-        own, parts = settings.redis, urlsplit(settings.redis.url)
+        own, parts = settings.redis, split_url(settings.redis.url)
         self.name = f"redis at {parts.hostname}:{parts.port or PORT}"
         self._key = f"{settings.namespace}:cluster"
         given: dict[str, object] = {"username": own.username or None, "password": own.password or None}

@@ -125,6 +125,9 @@ class PartsDouble:
             raise NeverWritten(f"no part {digest}")
         return self.parts[digest]
 
+    async def get_range(self, slot: int, digest: str, span: range) -> bytes:
+        return (await self.get(slot, digest))[span.start : span.stop]
+
 
 class Upgrade:
     """The parsed HTTP upgrade request with which a node opens a link."""

@@ -223,11 +223,21 @@ def test_a_part_that_was_altered_on_its_way_is_not_kept_and_ends_the_link() -> N
 
 def test_cached_pages_arrive_as_they_were_sent_or_not_at_all() -> None:
     async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
-        responder.handlers.on_cache_call = AsyncMock(return_value=(sent := (b"response", bytes(200_000))))
+        responder.handlers.on_cache_call = AsyncMock(return_value=(sent := (b"response", b"p" * 200_000)))
         assert await peers.call_cache("n2", b"", 5.0, is_brief=False) == sent
-        between.to_dialler = lambda data: data.replace(bytes(1000), b"x" * 1000)
+        between.to_dialler = lambda data: data.replace(b"p" * 1000, b"x" * 1000)
         with pytest.raises(PeerError, match="do not match their digest"):
             await peers.call_cache("n2", b"", 5.0, is_brief=False)
+
+    play(scenario)
+
+
+def test_a_range_of_a_part_arrives_as_it_was_sent_or_not_at_all() -> None:
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
+        responder.parts.parts["d"] = b"p" * 200_000
+        between.to_dialler = lambda data: data.replace(b"p" * 1000, b"x" * 1000)
+        with pytest.raises(PeerError, match="do not match their digest"):
+            await peers.get_range("n2", 1, "d", range(7, 100_000), 5.0)
 
     play(scenario)
 

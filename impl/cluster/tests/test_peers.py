@@ -350,6 +350,7 @@ def test_parts_come_and_go_whole() -> None:
         assert digests == [hashlib.sha256(PART[:n] + PART).digest() for n in range(20)]
         with pytest.raises(NeverWritten, match="n2: no part nope"):
             await peers.get_part("n2", 1, "nope", 10.0)
+        assert await peers.get_range("n2", 1, "d0", range(3, 9), 10.0) == PART[3:9]
 
     play(scenario)
 

@@ -56,7 +56,7 @@ class Reply:
         self.length = response.length
         self.written = request.written
         self.headers = {
-            name.lower(): value.encode("latin-1").decode(errors="replace") for name, value in response.headers
+            name.lower(): value.encode("latin-1").decode(errors="backslashreplace") for name, value in response.headers
         }
         self.read_bytes = 0
         self._body = response.body

@@ -13,6 +13,7 @@ import typer
 
 from impl.cli.declarations import command, group, parse_duration, parse_size, subgroup
 from impl.cli.http import CommandError
+from impl.cli.iam_client import read_policy
 from impl.cli.output import moment, table
 from impl.cli.session import Session
 from impl.components.lakehouse.catalog.entries import SEPARATOR
@@ -127,7 +128,7 @@ def policy(
     """Show the policies and roles that apply, inherited ones included; with a file, first replace the policy."""
     named = level(session, name, only)
     if file or removes:
-        named.ask("PUT", "/policy", policy=file and file.read_text(encoding="utf-8"))
+        named.ask("PUT", "/policy", policy=file and read_policy(file))
     found = named.ask("GET", "/effective-policy")
     rows = [(each["level"], msgspec.json.encode(each["policy"]["Statement"]).decode()) for each in found["policies"]]
     session.show(found, table(("on", "statements"), rows) if rows else "no policy: the bucket's permissions decide")

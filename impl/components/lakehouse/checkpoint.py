@@ -13,12 +13,13 @@ from impl.base.model import (
     BUCKETS_START,
     CATALOGS_START,
     Head,
+    Rank,
     attribute,
 )
 from impl.components.lakehouse.catalog import store as catalog
 from impl.components.lakehouse.catalog.files import SCHEME
 from impl.origin.definition import origin_of
-from impl.origin.exclusive.backlog import Backlogs
+from impl.origin.exclusive.order.backlog import Backlogs
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.interface import RoutedNode
 from impl.services.buckets.transfers import TransferStatus
@@ -71,27 +72,27 @@ class TablesCut:
         await add_warehouse(self.node, self.bucket)
         has_backlog = "write_back" in modes or route != writer.base.section.route
         for _ in range(ATTEMPTS_MAX):
-            before = await self.backlogs.overtaken(self.bucket) if has_backlog else None
             taken_ms, heads = self.clock.now_ms(), await self._heads()
             if intents := [path for path, head in heads.items() if catalog.has_intent(head)]:
                 await each(self.resolve_intent, intents)
                 continue
             saved, generations = await save_registers(self.node, writer, record, heads), generations_of(heads)
+            stamp = await self.backlogs.announced_stamp() if has_backlog else 0  # while no file of theirs is deleted
             if generations_of(await self._heads()) != generations:
                 continue
             if "log" in modes:
                 await self.node.await_log_shipped()
-            # a file that was deleted before it was shipped never arrives, and a later commit may have released it
-            may_lack_files = has_backlog and await self._await_files(heads.values()) != before
-            if not may_lack_files or generations_of(await self._heads()) == generations:
-                digest = digest_of(record, generations) if heads else ""
-                return replace(await writer.finish(saved.values(), digest, taken_ms), route=route)
+            if has_backlog:
+                await self._await_files(heads.values(), stamp)
+            digest = digest_of(record, generations) if heads else ""
+            return replace(await writer.finish(saved.values(), digest, taken_ms), route=route)
         raise Overloaded(f"the tables of {self.bucket} change faster than they can be saved")
 
-    async def _await_files(self, heads: Iterable[Head]) -> dict[str, int]:
+    async def _await_files(self, heads: Iterable[Head], stamp: int) -> None:
+        """Wait for all writes before a stamp except deletions, which themselves wait for this checkpoint."""
         locations = filter(None, (attribute(head.attributes, "location") for head in heads))
         needed = tuple(f"{location.removeprefix(SCHEME)}/" for location in locations)
-        return {node: state.overtaken for node, state in (await self.backlogs.drain(self.bucket, needed)).items()}
+        await self.backlogs.drain(self.bucket, needed, Rank.OTHER, stamp=stamp)
 
     async def _heads(self) -> dict[str, Head]:
         return await listed(self.node, f"{CATALOGS_START}{self.bucket}/")

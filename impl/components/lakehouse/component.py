@@ -7,21 +7,25 @@ from typing import Final
 
 from prometheus_client import Metric
 
+from impl.access.principal import LookUpLoan
 from impl.api.http.exchange import METHODS, Handler, Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.base.background import BackgroundTask, JobGroup, every
 from impl.base.errors import NoSuchRoute
 from impl.components.interface import Component, Host, RunningComponent, TableFiles, TablesIn
 from impl.components.lakehouse.admin import SharingAdmin
-from impl.components.lakehouse.catalog import maintenance
+from impl.components.lakehouse.catalog import loans, maintenance
 from impl.components.lakehouse.catalog.entries import CatalogEntry, dotted
 from impl.components.lakehouse.catalog.errors import NotInstalled
 from impl.components.lakehouse.catalog.store import TransactionalStore, has_intent
 from impl.components.lakehouse.catalog.warehouse import Catalog, members_of
 from impl.components.lakehouse.checkpoint import TablesCut
 from impl.components.lakehouse.iceberg.errors import error_response
+from impl.components.lakehouse.references import TableReferences
 from impl.components.lakehouse.settings import CatalogSettings, SharingSettings
 from impl.components.lakehouse.sharing.registry import Registry
+from impl.config.settings import Settings
+from impl.job_processes.pool import Workers
 from impl.services.buckets.service import Buckets
 from impl.services.buckets.transfers import TransferStatus
 from impl.services.recovery.layout import TABLES_START
@@ -49,6 +53,9 @@ class LakehouseComponent(Component):
     def tables(self, buckets: Buckets) -> TablesIn:
         return partial(_tables_in, TransactionalStore(CatalogEntry, buckets.node, buckets.clock, buckets.random))
 
+    def lender(self, settings: Settings, workers: Workers, buckets: Buckets) -> LookUpLoan:
+        return partial(loans.look_up, Catalog(buckets, workers, settings.native.anonymous))
+
     def build(self, host: Host) -> RunningComponent:
         return RunningLakehouse(host)
 
@@ -59,13 +66,14 @@ class RunningLakehouse(RunningComponent):
     def __init__(self, host: Host) -> None:
         self._settings = settings = host.settings
         self._verifier = host.verifier
-        self.catalog = Catalog(host.buckets, host.workers, settings.native.anonymous)
+        self.catalog = Catalog(host.buckets, host.workers, settings.native.anonymous, host.write_through.of_tables)
         self.shares = Registry(self.catalog)
         run_pass = partial(maintenance.run_pass, self.catalog, host.documents)
         maintaining = BackgroundTask("tables", run_pass, every(host.clock, maintenance.EVERY_S), waits_first=True)
         super().__init__(
             JobGroup(maintaining, is_enabled=settings.of(CatalogSettings).enabled),
             admin=[SharingAdmin(self.shares)],
+            referrers={"tables": TableReferences(self.catalog, self.shares, host.documents).referrers},
             routes=[
                 _lazy_route("iceberg", "iceberg_other", self._iceberg),
                 _lazy_route("delta-sharing", "sharing_other", self._sharing),

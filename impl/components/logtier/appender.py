@@ -41,8 +41,10 @@ class Appender:
         return seq
 
     def close(self) -> None:
+        """Interrupt the request in progress, and fail the appends that have not been sent."""
         if self._sending is not None:
             self._sending.cancel()
+        self._fail_waiting("this node is stopping")
 
     async def _send_all(self) -> None:
         while self._waiting:
@@ -54,10 +56,13 @@ class Appender:
                         response.set_result(seq)
             except AmberioError as error:
                 _fail(batch, error)
-                while self._waiting:  # or each batch would wait for a timeout of its own
-                    _fail(self._take(), LogUnavailable(str(error)))
+                self._fail_waiting(str(error))  # or each batch would wait for a timeout of its own
             finally:
                 _fail(batch, OutcomeUnknown("the append was interrupted"))
+
+    def _fail_waiting(self, reason: str) -> None:
+        while self._waiting:
+            _fail(self._take(), LogUnavailable(reason))
 
     def _take(self) -> list[_Waiting]:
         batch: list[_Waiting] = []

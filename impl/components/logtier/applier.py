@@ -92,13 +92,17 @@ class HotTier:
         self._trace = trace
         self._thread = ThreadPoolExecutor(1, "hot tier")
         self._must_erase = False
+        self._is_closed = False
 
     async def run(self, call: Callable[[HotEngine], T]) -> T:
         """Run `call(engine)` on the engine's thread and return its result, first recovering the engine if needed.
 
         Raises:
-            NotReady: The disk failed or its data is corrupt. The next call starts with an erased engine.
+            NotReady: The disk failed or its data is corrupt. The next call starts with an erased engine. A closed hot
+                tier raises this error, too.
         """
+        if self._is_closed:
+            raise NotReady("this node is stopping")
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
 
     async def begin_at(self, seq: int, token: int) -> None:
@@ -114,6 +118,7 @@ class HotTier:
         await self.run(begin)
 
     async def close(self) -> None:
+        self._is_closed = True
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)
         self._thread.shutdown(wait=False)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 import msgspec
 
 from impl.api.admin.examination import Finding
+from impl.base.errors import ConfigError
 from impl.components.interface import Component, Host, RunningComponent
 from impl.components.logtier.admin import LogAdmin
 from impl.components.logtier.settings import LogSettings
@@ -16,6 +17,7 @@ from impl.config.settings import Settings
 from impl.node.context import NodeContext
 from impl.origin.access import OriginAccess
 from impl.origin.bucket.interface import OriginBucket
+from impl.storage.layout import HOT
 
 if TYPE_CHECKING:
     from impl.components.logtier.service import LogService
@@ -49,6 +51,11 @@ class LogTierComponent(Component):
         context, default = origins.context, origins.resolver.default
         own, node_id = context.settings.of(LogSettings), context.topology.node_id
         if own.backend == "none":
+            if (hot := context.first_directory.path / HOT).exists():
+                raise ConfigError(
+                    "log.backend is none, which would hide the buckets of the log that this node has used; put the "
+                    f"section `log` back, or give them up: delete {hot}, start, and run `amberio log forget NAME`"
+                )
             return None
         from impl.components.logtier.service import LogService
 
@@ -56,9 +63,11 @@ class LogTierComponent(Component):
         unguarded = default.fence.origin_bucket  # `OriginClaim` does not wait for the fence
         around = await self._open_tier(_on_first_disk(context), node_id, context.locks, unguarded, default.prefix)
         around = replace(around, origin_bucket=default.origin_bucket)
-        return LogService(
+        service = LogService(
             node_id, own, around, context.settings.limits.object_bytes_max, context.liveness.clocks.quorum_time
         )
+        service.check_against(origins.node)
+        return service
 
     def build(self, host: Host) -> RunningComponent:
         service = cast("LogService | None", host.log)  # the result of `open_log`

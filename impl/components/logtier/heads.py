@@ -8,13 +8,15 @@ from typing import Final
 
 import msgspec
 
-from impl.base.model import BUCKETS_START, SYSTEM_START, Head, PartRef
+from impl.base.model import BUCKETS_START, SYSTEM_START, Head, PartRef, head_of
 from impl.components.logtier.hot.engine import LogRow
 from impl.storage import early
 
 PARTS_START: Final = SYSTEM_START + "x/"
 RANGES: Final = (("", PARTS_START), (SYSTEM_START + "x0", None))
 """The key ranges [start, end) that together cover all keys except those of parts. None means no upper bound."""
+NO_HEAD: Final = head_of(0, (), ())
+"""The value of an entry for a path that has no head, and still has none afterwards."""
 _decoder: Final = msgspec.msgpack.Decoder(Head)
 
 
@@ -28,10 +30,9 @@ def encode(head: Head) -> bytes:
 
 
 def head_in(row: LogRow | None) -> Head | None:
-    """Decode the head (object metadata) that the row of a path holds, or return None if `row` is None."""
-    if row is None:
+    """Decode the head (object metadata) that the row of a path holds, or return None if the path has none."""
+    if row is None or not (head := _decoder.decode(row.value)).generation:
         return None
-    head = _decoder.decode(row.value)
     return early.bucket_head(head) if row.key.startswith(BUCKETS_START) else head
 
 
@@ -66,7 +67,7 @@ def is_live(row: LogRow, named: Container[str]) -> bool:
 
 def traced(row: LogRow) -> dict[str, object]:
     """Return the fields of a row's `Entry` in LogTiering.tla. They are independent of `is_live`, which they check."""
-    head = None if row.key.startswith(PARTS_START) else head_in(row)
+    head = None if row.key.startswith(PARTS_START) else _decoder.decode(row.value)
     return {
         "key": row.key,
         "write": str(row.token),

@@ -43,9 +43,11 @@ from impl.components.logtier.hot.engine import LogRow
 from impl.components.logtier.interface import Rehydrated, Restored
 from impl.components.logtier.restoring import AllVersions, Batch, Outcome, after_batch, batches, in_head, outcome_of
 from impl.components.logtier.tier import LogTier
+from impl.node.deadlines import FENCE, is_overdue, overdue_refusal
 from impl.protocol.change import Result, apply, lacks_version
 from impl.protocol.etags import md5_etag
 from impl.protocol.operations import NO_CONDITION, Change, Write
+from impl.protocol.retention import QuorumTime
 from impl.protocol.versions import is_in_register, version_in
 from impl.protocol.write_ids import check_attempt
 
@@ -74,11 +76,12 @@ class BodySource(Protocol):
 class LogObjects:
     """Reads, writes and restores objects in the log tier, where each head and each body part is one log entry.
 
-    The methods pass on the errors of `LogTier`.
+    `time` returns the cluster's time. The methods pass on the errors of `LogTier`.
     """
 
-    def __init__(self, tier: LogTier, object_bytes_max: int) -> None:
+    def __init__(self, tier: LogTier, object_bytes_max: int, time: Callable[[], QuorumTime]) -> None:
         self.tier = tier
+        self._time = time
         self._object_bytes_max = object_bytes_max
 
     async def head(self, path: str, at: int, request: str = "") -> Head | None:
@@ -100,6 +103,7 @@ class LogObjects:
         Raises:
             VersionNotLoaded: The change needs a version that is not in the head.
             RequestTimeout: The change took longer than the log's retention.
+            Overloaded: The change is a write whose deadline has passed.
         """
         confirmed_at = None
         if confirm is not None:
@@ -110,6 +114,10 @@ class LogObjects:
             result = apply(change, found := heads.head_in(row))
             if not isinstance(change, Write):
                 return heads.encode(result.head) if result.head and result.head != found else None, result
+            if change.condition is FENCE:  # an entry for the path makes every append conflict that has not read it
+                return heads.encode(found or heads.NO_HEAD), result
+            if result.outcome == "applied" and is_overdue(change, self._time):
+                raise overdue_refusal(path)
             if lacks_version(change, found):
                 raise VersionNotLoaded(f"the versions of {path!r} are changing too often; slow down")
             if found is None and confirmed_at is not None and confirmed_at < self.tier.cold.manifest.floor:

@@ -10,6 +10,7 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.background import BackgroundTask
 from impl.base.errors import NotReady
+from impl.components.logtier.hiding import HidingCheck
 from impl.components.logtier.interface import LogStatus
 from impl.components.logtier.objects import LogObjects
 from impl.components.logtier.recovery import RestoreDrill, reseed
@@ -17,9 +18,9 @@ from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.shipper import LogShipper
 from impl.components.logtier.store import LogStore
 from impl.components.logtier.tier import WAIT_S, LogEnvironment, LogTier
-from impl.node.interface import ObjectWriter
+from impl.node.interface import ObjectNode, ObjectWriter
 from impl.protocol.retention import QuorumTime
-from impl.services.external_log import BeforeWrite, ExternalLog
+from impl.services.external_log import BeforeWrite, ExternalLog, StartCheck
 
 POLL_S: Final = 0.25
 FOLLOW_INTERVAL_S: Final = 0.005
@@ -34,7 +35,7 @@ log = structlog.get_logger(__name__)
 class LogService(ExternalLog):
     """The log tier of one node, with the background tasks that follow, ship, compact and check the log.
 
-    Closing the service also closes the log.
+    Closing the service also closes the log. A server must call `check_against` before it starts the service.
     """
 
     def __init__(
@@ -47,7 +48,8 @@ class LogService(ExternalLog):
     ) -> None:
         self.settings = settings
         self.tier = tier = LogTier(settings, around)
-        self.objects = LogObjects(tier, object_bytes_max)
+        self.objects = LogObjects(tier, object_bytes_max, time)
+        self.start_check = StartCheck()
         self.drill = RestoreDrill(tier)
         self.shipper = shipper = LogShipper(tier, node_id, time)
         self.is_follower = node_id in settings.followers
@@ -67,6 +69,11 @@ class LogService(ExternalLog):
                 self._task("compaction", shipper.compact, 4 * often_s),
                 self._task("drill", self._drill, settings.drill_every_s),
             )
+
+    def check_against(self, registers: ObjectNode) -> None:
+        """Make the service check at its start that `log.buckets` hides nothing, in the log or in `registers`."""
+        self.start_check = HidingCheck(registers, self.objects)
+        self.tasks += tuple(self.start_check.tasks)
 
     def store(self, registers: ObjectWriter, before_write: BeforeWrite) -> LogStore:
         return LogStore(self, registers, before_write)

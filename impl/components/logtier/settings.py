@@ -76,7 +76,10 @@ class LogSettings(ComponentSection, frozen=True):
     backend: Annotated[Literal["none", "file", "etcd", "redis"], Key(alias="/log_backend"), Agreed()] = "none"
     """The kind of ordered log. `file` is stored in the node itself, for a cluster of one; `etcd` is replicated."""
     buckets: Annotated[tuple[str, ...], Key(alias="/log_buckets"), Agreed(lambda names: sorted(set(names)))] = ()
-    """The buckets that use the log, or `*` for all. List a bucket here before you create it."""
+    """The buckets that use the log, or `*` for all. List a bucket here before you create it.
+
+    A node refuses to start if the list names an ordinary bucket that exists, or lacks a bucket that is in the log.
+    """
     directory: Annotated[Path | None, Key(alias="/log_directory")] = None
     """The directory in which the `file` backend stores the log."""
     url: Annotated[str, Key(alias="/log_url"), Confidential(), Agreed(_without_credentials)] = ""

@@ -18,7 +18,7 @@ from impl.node.interface import BodySource, Listing, ObjectListing, ObjectWriter
 from impl.node.store import Committed, Confirm, ListQuery, ObjectStore
 from impl.protocol.change import Result, resolved
 from impl.protocol.operations import Change, Condition, Write
-from impl.services.external_log import VIEWPOINT, BeforeWrite, Viewpoint
+from impl.services.external_log import VIEWPOINT, BeforeWrite, StartCheck, Viewpoint
 
 
 class _Log(Protocol):
@@ -27,6 +27,7 @@ class _Log(Protocol):
     tier: LogTier
     objects: LogObjects
     is_follower: bool
+    start_check: StartCheck
 
 
 class LogStore:
@@ -99,7 +100,7 @@ class LogStore:
 
     def beside(self, registers: ObjectStore) -> ObjectStore:
         """Return a store that uses this one for the buckets in `log.buckets`, and `registers` for all other paths."""
-        return RoutingStore(registers, self, self._log.tier.settings.decides)
+        return RoutingStore(registers, self, self._log.tier.settings.decides, self._log.start_check)
 
     def _request(self) -> AbstractContextManager[str]:
         """Trace what the current request asks for, against which the replay checks the choice of `_point`."""
@@ -132,20 +133,31 @@ class LogStore:
 
 
 class RoutingStore:
-    """An `ObjectStore` that sends the paths for which `is_logged` is true to `log`, and all others to `registers`."""
+    """An `ObjectStore` that sends the paths for which `is_logged` is true to `log`, and all others to `registers`.
 
-    def __init__(self, registers: ObjectStore, log: LogStore, is_logged: Callable[[str], bool]) -> None:
+    Until `check` has passed, a bucket may be in the wrong store. So none is reported as missing, listed or changed.
+    """
+
+    def __init__(
+        self, registers: ObjectStore, log: LogStore, is_logged: Callable[[str], bool], check: StartCheck
+    ) -> None:
+        self._check = check
         self._registers = registers
         self._log = log
         self._is_logged = is_logged
 
     async def head(self, path: str) -> Head | None:
-        return await self._of(path).head(path)
+        head = await self._of(path).head(path)
+        if (head is None or head.deleted) and path.startswith(BUCKETS_START):
+            await self._check.require()
+        return head
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
         return self._of(path).body(path, head, start, end)
 
     async def list(self, query: ListQuery) -> Listing:
+        if query.prefix.startswith(BUCKETS_START):
+            await self._check.require()
         if names_a_bucket(query.prefix):
             if self._is_logged(query.prefix):
                 return await self._log.list(query, self._is_logged)
@@ -169,6 +181,8 @@ class RoutingStore:
         return await self._of(path).store_body(path, body, inline_bytes_max)
 
     async def apply(self, path: str, change: Write) -> Committed:
+        if path.startswith(BUCKETS_START):
+            await self._check.require()
         return await self._of(path).apply(path, change)
 
     async def apply_internal(self, path: str, change: Change, confirm: Confirm | None) -> Result:

@@ -6,12 +6,14 @@ import gzip
 import io
 import re
 import zlib
+from decimal import localcontext
 from typing import TYPE_CHECKING, Any, Final
 
 from impl.base.model import PART_BYTES
 from impl.components.select import formats
 from impl.components.select.query import RESULT_BYTES_MAX, Ending, QueryError, SelectJob
 from impl.components.select.statement import Statement
+from impl.components.select.values import DECIMALS
 from impl.job_processes.child import blocking
 
 if TYPE_CHECKING:
@@ -61,10 +63,11 @@ def run(job: SelectJob, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
     result = bytearray()
     try:
         statement, write = Statement(job.request.expression), formats.writer(job.request.output_serialization)
-        for row in statement.rows(formats.records(job, processed)):
-            result += write(row)
-            if len(result) > RESULT_BYTES_MAX:
-                raise QueryError(f"The result has more than {RESULT_BYTES_MAX} bytes; use ScanRange or LIMIT.")
+        with localcontext(DECIMALS):
+            for row in statement.rows(formats.records(job, processed)):
+                result += write(row)
+                if len(result) > RESULT_BYTES_MAX:
+                    raise QueryError(f"The result has more than {RESULT_BYTES_MAX} bytes; use ScanRange or LIMIT.")
     except QueryError as error:
         return Ending(str(error)[:300]), b""
     except _OF_INPUT as error:

@@ -7,15 +7,28 @@ would need a schema. Logic is three-valued, with None as unknown.
 import math
 import operator
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import datetime
+from decimal import Decimal
 from functools import lru_cache, partial
 from typing import Any, Final
 
 from sqlglot import exp
 
 from impl.components.select.query import QueryError
-from impl.components.select.values import MISSING, NUMBERS, Name, is_null, member, number, text, timestamp
+from impl.components.select.values import (
+    MISSING,
+    NUMBERS,
+    Name,
+    Number,
+    decimal,
+    is_null,
+    member,
+    number,
+    numbers,
+    text,
+    timestamp,
+)
 
 Node = Any
 """A node of sqlglot's tree, whose children are untyped."""
@@ -30,7 +43,7 @@ def _compare(holds: Callable[[Any, Any], bool], left: Any, right: Any) -> bool |
     if is_null(left) or is_null(right):
         return None
     try:
-        for types, convert in ((bool, text), (NUMBERS, number), (datetime, timestamp)):
+        for types, convert in ((bool, text), (Decimal, decimal), (NUMBERS, number), (datetime, timestamp)):
             if isinstance(left, types) or isinstance(right, types):
                 return holds(convert(left), convert(right))
         return holds(left, right)
@@ -38,10 +51,14 @@ def _compare(holds: Callable[[Any, Any], bool], left: Any, right: Any) -> bool |
         return None
 
 
-def _divide(left: float, right: float) -> float:
+def _divide(left: Number, right: Number) -> Number:
     if isinstance(left, int) and isinstance(right, int):
         return abs(left) // abs(right) * (1 if (left < 0) == (right < 0) else -1)
     return left / right
+
+
+def _remainder(left: Number, right: Number) -> Number:
+    return abs(left) % abs(right) * (-1 if left < 0 else 1)
 
 
 def _substring(whole: object, start: object, length: object = math.inf) -> str:
@@ -51,13 +68,35 @@ def _substring(whole: object, start: object, length: object = math.inf) -> str:
 
 @lru_cache(maxsize=256)
 def _pattern(like: str, escape: str) -> re.Pattern[str]:
-    tokens = re.findall(f"{re.escape(escape)}.|.", like, re.DOTALL)
-    return re.compile("".join({"%": ".*", "_": "."}.get(token, re.escape(token[-1])) for token in tokens), re.DOTALL)
+    """Return the regular expression for a LIKE pattern.
+
+    Between two `%`, the first match of a piece is as good as any later one. Atomic groups keep to that match, because
+    trying the others would take exponential time.
+    """
+    pieces: list[list[str]] = [[]]
+    for token in re.findall(f"{re.escape(escape)}.|.", like, re.DOTALL):
+        if token == "%":
+            pieces.append([])
+        else:
+            pieces[-1].append("." if token == "_" else re.escape(token[-1]))
+    first, *others = map("".join, pieces)
+    between = "".join(f"(?>.*?{piece})" for piece in others[:-1])
+    return re.compile(f"{first}{between}.*{others[-1]}" if others else first, re.DOTALL)
+
+
+def _connect(decisive: bool, values: Iterable[object]) -> bool | None:
+    """Return the three-valued, short-circuiting OR of the values if `decisive` is true, and otherwise their AND."""
+    is_unknown = False
+    for value in values:
+        if value is decisive:
+            return decisive
+        is_unknown |= not isinstance(value, bool)
+    return None if is_unknown else not decisive
 
 
 def _boolean(value: object) -> bool:
     if text(value).lower() not in ("true", "false"):
-        return number(value) != 0
+        return bool(number(value))
     return text(value).lower() == "true"
 
 
@@ -66,11 +105,11 @@ _COMPARISONS: Final[dict[type, Callable[[Any, Any], bool]]] = {
     exp.GTE: operator.ge,
 }  # fmt: skip
 _FUNCTIONS: Final[dict[type, Callable[..., object]]] = {
-    exp.Add: lambda left, right: number(left) + number(right),
-    exp.Sub: lambda left, right: number(left) - number(right),
-    exp.Mul: lambda left, right: number(left) * number(right),
-    exp.Div: lambda left, right: _divide(number(left), number(right)),
-    exp.Mod: lambda left, right: abs(number(left)) % abs(number(right)) * (-1 if number(left) < 0 else 1),
+    exp.Add: lambda left, right: operator.add(*numbers(left, right)),
+    exp.Sub: lambda left, right: operator.sub(*numbers(left, right)),
+    exp.Mul: lambda left, right: operator.mul(*numbers(left, right)),
+    exp.Div: lambda left, right: _divide(*numbers(left, right)),
+    exp.Mod: lambda left, right: _remainder(*numbers(left, right)),
     exp.Neg: lambda value: -number(value),
     exp.Not: lambda value: not _boolean(value),
     exp.DPipe: lambda left, right: text(left) + text(right),
@@ -83,7 +122,8 @@ _FUNCTIONS: Final[dict[type, Callable[..., object]]] = {
 """The operators and functions whose result is NULL if any operand is NULL, keyed by sqlglot's node type."""
 _CASTS: Final[dict[str, Callable[[Any], object]]] = {
     **dict.fromkeys(("INT", "BIGINT"), lambda value: int(number(value))),
-    **dict.fromkeys(("FLOAT", "DOUBLE", "DECIMAL"), float),
+    **dict.fromkeys(("FLOAT", "DOUBLE"), float),
+    "DECIMAL": decimal,
     **dict.fromkeys(("TEXT", "VARCHAR"), text),
     "BOOLEAN": _boolean,
     "TIMESTAMP": timestamp,
@@ -134,12 +174,14 @@ class Compiler:
     def _condition(self, node: Node) -> Evaluate | None:
         match node:
             case exp.And() | exp.Or():
-                return self._logic(isinstance(node, exp.Or), node.this, node.expression)
+                decisive, sides = isinstance(node, exp.Or), [self.compile(node.this), self.compile(node.expression)]
+                return lambda record: _connect(decisive, (side(record) for side in sides))
             case exp.In() if node.expressions:
-                return self._logic(True, *(exp.EQ(this=node.this, expression=each) for each in node.expressions))
+                equalities = self._compared(node.this, *((operator.eq, each) for each in node.expressions))
+                return lambda record: _connect(True, equalities(record))
             case exp.Between():
-                low = exp.GTE(this=node.this, expression=node.args["low"])
-                return self._logic(False, low, exp.LTE(this=node.this, expression=node.args["high"]))
+                bounds = self._compared(node.this, (operator.ge, node.args["low"]), (operator.le, node.args["high"]))
+                return lambda record: _connect(False, bounds(record))
             case exp.Is() if (what := str(node.expression).upper()) in ("NULL", "MISSING"):
                 value = self.compile(node.this)
                 return lambda record: is_null(value(record)) if what == "NULL" else value(record) is MISSING
@@ -154,6 +196,9 @@ class Compiler:
 
     def _function(self, node: Node) -> Evaluate | None:
         match node:
+            case exp.Cast() if node.to.this.name == "DECIMAL" and node.to.expressions:
+                scale = int(node.to.expressions[1].name) if len(node.to.expressions) > 1 else 0
+                return self._strict(lambda value: decimal(value).quantize(decimal(1).scaleb(-scale)), node.this)
             case exp.Cast() if node.to.this.name in _CASTS:
                 return self._strict(_CASTS[node.to.this.name], node.this)
             case exp.Anonymous() if node.name.upper() == "TO_TIMESTAMP":
@@ -167,12 +212,10 @@ class Compiler:
                 options = [self.compile(each) for each in (node.this, *node.expressions)]
                 return lambda record: next((found for each in options if not is_null(found := each(record))), None)
             case exp.Nullif():
-                return self._choice([(exp.EQ(this=node.this, expression=node.expression), exp.Null())], node.this)
+                value, other = self.compile(node.this), self.compile(node.expression)
+                return lambda record: None if _compare(operator.eq, found := value(record), other(record)) else found
             case exp.Case():
-                branches = [(each.this, each.args["true"]) for each in node.args["ifs"]]
-                if node.this is not None:
-                    branches = [(exp.EQ(this=node.this, expression=when), then) for when, then in branches]
-                return self._choice(branches, node.args.get("default") or exp.Null())
+                return self._choice(node)
         return None
 
     def _strict(self, function: Callable[..., object], *operands: Node) -> Evaluate:
@@ -184,24 +227,31 @@ class Compiler:
 
         return evaluate
 
-    def _logic(self, decisive: bool, *operands: Node) -> Evaluate:
-        """Compile a three-valued, short-circuiting OR of the operands if `decisive` is true, and otherwise an AND."""
-        compiled = [self.compile(operand) for operand in operands]
+    def _compared(self, subject: Node, *tests: tuple[Callable[[Any, Any], bool], Node]) -> Evaluate:
+        """Compile several comparisons of one subject into a function that yields their results lazily.
 
-        def evaluate(record: object) -> bool | None:
-            is_unknown = False
-            for each in compiled:
-                if (value := each(record)) is decisive:
-                    return bool(value)
-                is_unknown |= not isinstance(value, bool)
-            return None if is_unknown else not decisive
+        The subject is compiled and evaluated once. Otherwise each level of nesting would multiply the work.
+        """
+        value, compiled = self.compile(subject), [(holds, self.compile(other)) for holds, other in tests]
+
+        def evaluate(record: object) -> Iterable[bool | None]:
+            left = value(record)
+            return (_compare(holds, left, right(record)) for holds, right in compiled)
 
         return evaluate
 
-    def _choice(self, branches: list[tuple[Node, Node]], default: Node) -> Evaluate:
-        compiled = [(self.compile(when), self.compile(then)) for when, then in branches]
-        otherwise = self.compile(default)
-        return lambda record: next((then for when, then in compiled if when(record) is True), otherwise)(record)
+    def _choice(self, case: Node) -> Evaluate:
+        branches = case.args["ifs"]
+        whens = self._compared(case.this, *((operator.eq, each.this) for each in branches)) if case.this else None
+        conditions = [] if whens else [self.compile(each.this) for each in branches]
+        results = [self.compile(each.args["true"]) for each in branches]
+        otherwise = self.compile(case.args.get("default") or exp.Null())
+
+        def evaluate(record: object) -> object:
+            held = whens(record) if whens else (each(record) for each in conditions)
+            return next((then for holds, then in zip(held, results, strict=True) if holds is True), otherwise)(record)
+
+        return evaluate
 
 
 def _steps(node: Node) -> list[Name | int]:

@@ -7,10 +7,8 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-import msgspec
-
 from impl.components.select.query import Csv, CsvInput, JsonOutput, Output, QueryError, SelectJob
-from impl.components.select.values import MISSING, Fields, ResultRow, text
+from impl.components.select.values import JSON, MISSING, Fields, ResultRow, text
 
 RECORD_BYTES_MAX: Final = 1024 * 1024
 """The maximum size of one input record, which is the same as in Amazon S3."""
@@ -39,7 +37,7 @@ def writer(output: Output) -> Callable[[ResultRow], bytes]:
     """Return a function that encodes one result row as CSV or JSON, including the record delimiter."""
     if output.csv is None:
         end = ((output.json or JsonOutput()).record_delimiter or "\n").encode()
-        return lambda row: msgspec.json.encode({name: value for name, value in row if value is not MISSING}) + end
+        return lambda row: JSON.encode({name: value for name, value in row if value is not MISSING}) + end
     rows = csv.writer(
         _Encoding(),
         lineterminator=output.csv.record_delimiter or "\n",

@@ -6,6 +6,8 @@ import msgspec
 from msgspec import Meta
 
 RESULT_BYTES_MAX: Final = 32 * 1024 * 1024
+EXPRESSION_CHARS_MAX: Final = 256 * 1024
+"""The maximum length of a statement, as in Amazon S3. Only a worker process parses the statement."""
 
 Character = Annotated[str, Meta(max_length=1)]
 Delimiter = Annotated[str, Meta(max_length=2)]
@@ -97,7 +99,7 @@ class ScanRange(msgspec.Struct, rename="pascal"):
 class SelectObjectContentRequest(msgspec.Struct, rename="pascal"):
     """The XML body of an S3 Select request: an SQL expression, with the formats of its input and output."""
 
-    expression: str
+    expression: Annotated[str, Meta(extra={"chars_max": EXPRESSION_CHARS_MAX})]
     expression_type: Literal["SQL"]
     input_serialization: Input
     output_serialization: Output

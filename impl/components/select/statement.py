@@ -10,7 +10,7 @@ from sqlglot import exp
 
 from impl.components.select.expressions import Compiler, Node, unsupported
 from impl.components.select.query import QueryError
-from impl.components.select.values import MISSING, Name, ResultRow, is_null, member, number, row_of
+from impl.components.select.values import MISSING, Name, Number, ResultRow, is_null, member, number, numbers, row_of
 
 _STEP: Final = re.compile(
     r"""\[\*\]|\.\*|\[(?P<index>[0-9]{1,9})\]|\.(?P<name>\w+)|(?:\."|\[')(?P<quoted>[^"']*)(?:"|'\])"""
@@ -67,17 +67,17 @@ class _Total:
     def __init__(self, kind: type) -> None:
         self._kind = kind
         self._count = 0
-        self._value: float = 0
+        self._value: Number = 0
 
     def add(self, value: object) -> None:
         if is_null(value):
             return
         if self._kind is not exp.Count:
-            self._value = _AGGREGATES[self._kind]((self._value, number(value))) if self._count else number(value)
+            self._value = _AGGREGATES[self._kind](numbers(self._value, value)) if self._count else number(value)
         self._count += 1
 
     @property
-    def result(self) -> float | None:
+    def result(self) -> Number | None:
         if self._kind is exp.Count:
             return self._count
         if not self._count:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from decimal import Decimal
+from decimal import ROUND_HALF_UP, Context, Decimal
 from itertools import chain, count
 from typing import Any, Final, NamedTuple
 
@@ -13,6 +13,11 @@ from impl.components.select.query import QueryError
 MISSING: Final = msgspec.UNSET
 """The value of a field that a record lacks. It counts as NULL, but is left out of JSON."""
 NUMBERS: Final = (int, float, Decimal)
+DECIMALS: Final = Context(prec=38, rounding=ROUND_HALF_UP, Emin=-999, Emax=999)
+"""The arithmetic of the type DECIMAL, which has 38 digits in Amazon S3 and in Parquet's usual encoding."""
+JSON: Final = msgspec.json.Encoder(decimal_format="number")
+Number = Any
+"""An int, a float or a Decimal. The last two cannot be operands of one operation; `numbers` converts them."""
 ResultRow = Sequence[tuple[str, object]]
 
 
@@ -62,18 +67,34 @@ def member(value: object, step: Name | int) -> object:
     return value[names[position]]
 
 
-def number(value: Any) -> int | float:
-    """Convert a number or a numeric string to an int or a float. Raises ValueError or TypeError otherwise."""
+def number(value: Any) -> Number:
+    """Return a number unchanged, or a numeric string as an int or a float. Raises ValueError or TypeError otherwise."""
+    if isinstance(value, Decimal):
+        return value
     if isinstance(value, int) or (isinstance(value, str) and value.strip().lstrip("+-").isdecimal()):
         return int(value)
     return float(value)
+
+
+def decimal(value: Any) -> Decimal:
+    """Convert a finite number or a numeric string to a Decimal. Raises ValueError or TypeError otherwise."""
+    checked = number(value)
+    if not (exact := Decimal(value if isinstance(value, str) else str(checked))).is_finite():
+        raise ValueError(f"{exact} is not a decimal number")
+    return DECIMALS.create_decimal(exact)
+
+
+def numbers(left: object, right: object) -> tuple[Number, Number]:
+    """Convert the two operands of an arithmetic operation to numbers. If either is a Decimal, both are."""
+    convert = decimal if isinstance(left, Decimal) or isinstance(right, Decimal) else number
+    return convert(left), convert(right)
 
 
 def text(value: object) -> str:
     """Format a value for CSV output: a string as it is, NULL as "", and anything else as in JSON."""
     if isinstance(value, str):
         return value
-    return "" if is_null(value) else msgspec.json.encode(value).decode().strip('"')
+    return "" if is_null(value) else JSON.encode(value).decode().strip('"')
 
 
 def timestamp(value: object) -> datetime:

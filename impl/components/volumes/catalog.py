@@ -19,6 +19,7 @@ TRIES_MAX: Final = 20
 BACKOFF_S: Final = 0.02
 
 Result = TypeVar("Result")
+AwaitOrigin = Callable[[], Awaitable[None]]
 Rate = Annotated[int, msgspec.Meta(ge=0, le=2**50)]
 
 
@@ -76,7 +77,8 @@ class Volume(msgspec.Struct, frozen=True, omit_defaults=True):
         snapshots: The name of the object that lists the snapshots, or "" if there are none.
         origin: The VOLUME@SNAPSHOT with which a clone shares data, or "".
         hosts: The clients that may open the volume. If there are none, all clients may.
-        write_through: Whether NBD acknowledges a write only once it is durable.
+        write_through: Whether NBD acknowledges a write only once it is durable. Releases before 1.5 stored this field
+            only if it was true, so their volumes all write through.
         resizable: Whether an NBD client may grow the volume.
     """
 
@@ -91,7 +93,7 @@ class Volume(msgspec.Struct, frozen=True, omit_defaults=True):
     origin: str = ""
     hosts: tuple[str, ...] = ()
     qos: Qos = Qos()
-    write_through: bool = False
+    write_through: bool = True
     resizable: bool = False
     reservations: Reservations = Reservations()
 
@@ -115,10 +117,27 @@ class Volumes(dict[str, Volume]):
         return self.edit(name, holder=holder, epoch=self[name].epoch + 1)
 
 
-class VolumeCatalog:
-    """Reads and atomically changes the cluster's list of volumes, and the lists of their snapshots."""
+async def without_origin() -> None:
+    """Return at once, as the `AwaitOrigin` of volumes that are saved at no origin."""
 
-    def __init__(self, backing: Backing, clock: Clock) -> None:
+
+class VolumeCatalog:
+    """Reads and atomically changes the cluster's list of volumes, and the lists of their snapshots.
+
+    `await_origin` must be awaited before a change is acknowledged as durable. It waits until a write-through origin has
+    all earlier changes of volumes, and raises OutcomeUnknown if that takes too long. `require_current_site` raises
+    Fenced if a recovery has replaced the site.
+    """
+
+    def __init__(
+        self,
+        backing: Backing,
+        clock: Clock,
+        await_origin: AwaitOrigin = without_origin,
+        require_current_site: AwaitOrigin = without_origin,
+    ) -> None:
+        self._require_current_site = require_current_site
+        self.await_origin = await_origin
         self.backing = backing
         self.clock = clock
         self._known: tuple[TaggedValue | None, Volumes] = None, Volumes()
@@ -127,6 +146,15 @@ class VolumeCatalog:
     async def read(self) -> Volumes:
         """Return the current entries of all volumes, read linearizably. The caller must not modify the result."""
         return (await self._read())[1]
+
+    async def read_for(self, client: str | None) -> Volumes:
+        """Return the result of `read` for a request of a host, or of an administrator if `client` is None.
+
+        Raises Fenced for a host if the site has been replaced.
+        """
+        if client is not None:
+            await self._require_current_site()
+        return await self.read()
 
     async def read_with_revision(self) -> tuple[int, Volumes]:
         """Return the catalog's revision (its number of changes so far) and its volumes, which must not be modified."""

@@ -16,6 +16,7 @@ from impl.base.model import (
 from impl.components.volumes.catalog import Volume, VolumeCatalog
 from impl.components.volumes.log.journal import Journal
 from impl.components.volumes.log.objects import VolumeObjects
+from impl.components.volumes.references import needed_objects
 from impl.services.recovery.cuts import (
     ATTEMPTS_MAX,
     digest_of,
@@ -66,7 +67,7 @@ class VolumesCut:
         seen: set[str] = set()
         for volume, journal in zip(volumes, journals, strict=True):
             small += [SavedRegister(path, "", str(value.tag), value.body) for path, value in journal.ring().items()]
-            for name in await self._names(volume, journal, seen):
+            for name in await needed_objects(self.catalog, volume, journal, seen):
                 objects[f"{VOLUME_OBJECTS_START}{volume.home.family}/{name}"] = journal.tree.objects
 
         async def read(path: str) -> SavedRegister:
@@ -77,10 +78,3 @@ class VolumesCut:
         saved = await each(lambda path: writer.add(path, "", partial(read, path)), sorted(objects))
         digest = digest_of(record, (revision, [journal.seq for journal in journals])) if revision else ""
         return await writer.finish((*saved, *await each(writer.stored, small if revision else [])), digest, taken_ms)
-
-    async def _names(self, volume: Volume, journal: Journal, seen: set[str]) -> set[str]:
-        names = {volume.snapshots, *(run.extent for run in journal.tail)}
-        for root in (journal.root, *(snapshot.root for snapshot in (await self.catalog.snapshots(volume)).values())):
-            async for name, page in journal.tree.pages(root, seen):
-                names |= {name, *(run.extent for run in page.runs)}
-        return names - {""}

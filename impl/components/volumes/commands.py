@@ -52,7 +52,7 @@ def _notes(volume: Any) -> str:
         iops and f"{iops} IOPS",
         bytes_per_s and f"{size(bytes_per_s)}/s",
         volume["hosts"] and f"for {' '.join(volume['hosts'])}",
-        volume["write_through"] and "write-through",
+        "" if volume["write_through"] else "write cache",
         volume["resizable"] and "resizable",
     )
     return ", ".join(filter(None, notes))
@@ -139,11 +139,14 @@ def allow(
     show_volumes(session, session.admin("POST", f"/volumes/{volume}", hosts=hosts or []))
 
 
-@command(app, "volumes set data --write-through")
+@command(app, "volumes set data --resizable", "volumes set data --no-write-through")
 def set_options(
     session: Session,
     volume: Name,
-    write_through: Annotated[bool | None, typer.Option(help="Acknowledge only durable writes.")] = None,
+    write_through: Annotated[
+        bool | None,
+        typer.Option(help="Acknowledge only durable writes, as by default. If not, a crash loses the unflushed ones."),
+    ] = None,
     resizable: Annotated[bool | None, typer.Option(help="Let clients grow the volume.")] = None,
 ) -> None:
     """Change how a volume is served by NBD."""

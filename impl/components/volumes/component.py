@@ -4,6 +4,7 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from impl.base.errors import ConfigError
@@ -14,6 +15,7 @@ from impl.components.volumes.block.serving import MEMORY_WAIT_S, Connection, Por
 from impl.components.volumes.catalog import VolumeCatalog
 from impl.components.volumes.checkpoint import VolumesCut
 from impl.components.volumes.log.objects import Backing
+from impl.components.volumes.references import referrers
 from impl.components.volumes.service import NodeStore, VolumeService
 from impl.components.volumes.settings import VolumeSettings
 from impl.config.cluster import WILDCARDS
@@ -53,8 +55,14 @@ class RunningVolumes(RunningComponent):
         self._own = own = host.settings.of(VolumeSettings)
         self._node_id = host.node.node_id
         self._ports: list[Port] = []
-        self.service = VolumeService(host.node, own, host.clock, host.random, host.extents.fetch, _open_trace(host))
-        super().__init__(self.service, admin=[VolumesAdmin(self.service, host.relay)])
+        node, clock, random, fetch = host.node, host.clock, host.random, host.extents.fetch
+        await_origin = partial(host.write_through.of_volumes, own.timeout_s, follows_mode=own.waits_for_origin)
+        self.service = VolumeService(
+            node, own, clock, random, fetch, _open_trace(host), await_origin, host.replacement.require_current
+        )
+        uncached = VolumeCatalog(Backing(NodeStore(node, clock, random, 0, fetch), random, 0), clock)
+        admin = VolumesAdmin(self.service, host.relay)
+        super().__init__(self.service, admin=[admin], referrers={"volumes": partial(referrers, uncached)})
 
     async def listen(self, ports: Ports) -> Listening:
         """Serve each block protocol for which this node has an address."""

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -126,7 +126,8 @@ class VolumeDevice:
     """A volume or snapshot that one client has opened, with the operations that the block protocols need.
 
     The device is read-only unless `source` is a `VolumeWriter`. Ranges are [start, end) in bytes, and must consist of
-    whole 512-byte sectors. Besides the errors of the cluster, any request may raise the following.
+    whole 512-byte sectors. A *durable* write is in the journal, and also at the origin if that is write-through.
+    Besides the errors of the cluster, any request may raise the following.
 
     Raises:
         InvalidArgument: The range is not aligned to sectors.
@@ -171,7 +172,7 @@ class VolumeDevice:
             VolumeLost: The volume was deleted, rolled back or detached from this node, or its writer has failed.
             VolumeDenied: The client is no longer among the volume's hosts.
         """
-        volume = (await self.catalog.read()).get(self.volume.name)
+        volume = (await self.catalog.read_for(self.client)).get(self.volume.name)
         if volume is None or volume.id != self.volume.id:
             raise VolumeLost(f"{self.volume.name} was deleted")
         if self._export.snapshot is None and volume.home != self.volume.home:
@@ -208,9 +209,19 @@ class VolumeDevice:
     async def discard(self, start: int, end: int, is_durable: bool = False) -> None:
         """Free the bytes [start, end), which then read as zeros.
 
-        If `is_durable` is true, wait until that is durable.
+        The method waits for durability as `write` does.
         """
         await self._change("discard", BlockRun(start, end), is_durable)
+
+    async def write_all(self, runs: Iterable[BlockRun]) -> None:
+        """Write runs in order, discarding those without content, and return once all of them are durable.
+
+        The runs share one flush, even if the volume is write-through.
+        """
+        for run in runs:
+            async with self._request("write" if run.content else "discard", (run.start, run.end), len(run.content)):
+                await self._buffer(run)
+        await self.flush()
 
     async def modify(self, start: int, end: int, edit: Callable[[bytes], bytes]) -> None:
         """Replace the bytes [start, end) by `edit(old bytes)`, atomically and durably.
@@ -223,6 +234,7 @@ class VolumeDevice:
                 await self.writer.write(BlockRun(start, end, edit(content)))
             with self._trace_durability(start, end, is_promised=True):
                 await self.writer.flush(start, end)
+            await self.catalog.await_origin()
 
     async def flush(self) -> None:
         """Wait until every write that was acknowledged before this call, on any connection, is durable.
@@ -233,6 +245,7 @@ class VolumeDevice:
             request = self._trace_begin("BeginFlush")
             async with self._request("flush", (0, 0)):
                 await self._writer.flush()
+                await self.catalog.await_origin()
             self._trace_response(request, self._journal.seq)
 
     async def allocated(self, start: int, end: int) -> list[Range]:
@@ -276,12 +289,16 @@ class VolumeDevice:
 
     async def _change(self, operation: str, run: BlockRun, is_durable: bool) -> None:
         async with self._request(operation, (run.start, run.end), len(run.content)):
-            async with self.writer.turn:
-                if run.size_bytes:
-                    await self.writer.write(run)
+            await self._buffer(run)
             with self._trace_durability(run.start, run.end, is_durable or self.volume.write_through):
                 if is_durable or self.volume.write_through:
                     await self.writer.flush(run.start, run.end)
+                    await self.catalog.await_origin()
+
+    async def _buffer(self, run: BlockRun) -> None:
+        async with self.writer.turn:
+            if run.size_bytes:
+                await self.writer.write(run)
 
     async def _query(
         self, at: Callable[[Ref, int, int, list[BlockRun]], Awaitable[Result]], start: int, end: int

@@ -87,7 +87,7 @@ class Gateway:
 
     async def visible(self, client: str | None) -> list[Volume]:
         """Return the volumes that a client may open. None stands for an administrator, who may open all."""
-        return [volume for volume in (await self.catalog.read()).values() if admits(volume, client)]
+        return [volume for volume in (await self.catalog.read_for(client)).values() if admits(volume, client)]
 
     async def find(self, name: str, client: str | None) -> Export:
         """Resolve `VOLUME`, `VOLUME@SNAPSHOT` or `VOLUME@live` for a client, or for an administrator if it is None.
@@ -99,7 +99,7 @@ class Gateway:
             VolumeDenied: The client is not among the volume's hosts.
         """
         name, at, snapshot = name.partition("@")
-        volumes = await self.catalog.read()
+        volumes = await self.catalog.read_for(client)
         for deleted in self.meters.keys() - volumes.keys():
             del self.meters[deleted]
         if not admits(volumes[name], client):

@@ -5,18 +5,19 @@ volume, in pieces.
 """
 
 import re
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import msgspec
 
 from impl.base.errors import InvalidArgument
-from impl.components.volumes.catalog import Snapshot, Volume, Volumes
+from impl.components.volumes.catalog import Result, Snapshot, Volume, Volumes
 from impl.components.volumes.disk import VolumeDevice, check_range
 from impl.components.volumes.errors import VolumeConflict
 from impl.components.volumes.gateway import LIVE, Gateway
 from impl.components.volumes.log.journal import SAMPLED_BYTES, SECTOR_BYTES, Journal, JournalRecord, sampled
 from impl.components.volumes.log.objects import EMPTY, Home, Ref, VolumeLayout
-from impl.components.volumes.log.runs import alternating
+from impl.components.volumes.log.runs import BlockRun, alternating
 from impl.components.volumes.log.tree import ExtentMap
 
 NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}")
@@ -30,7 +31,7 @@ class Operations:
     """Creates, changes and deletes volumes and snapshots, each by one atomic change of the volume catalog.
 
     The methods work from any node. They raise NeverWritten if a volume or snapshot does not exist, and pass on the
-    errors of `VolumeCatalog.change`.
+    errors of `VolumeCatalog.change` and `VolumeCatalog.await_origin`.
     """
 
     def __init__(self, gateway: Gateway) -> None:
@@ -38,7 +39,9 @@ class Operations:
         self._catalog = gateway.catalog
         self._backing = gateway.catalog.backing
 
-    async def create(self, name: str, size_bytes: int, layout: VolumeLayout | None = None) -> Volume:
+    async def create(
+        self, name: str, size_bytes: int, layout: VolumeLayout | None = None, *, write_through: bool = True
+    ) -> Volume:
         """Create an empty volume, which reads as zeros and takes no space, and return its entry.
 
         Raises:
@@ -47,7 +50,12 @@ class Operations:
         """
         home = Home(self._backing.new_id(), "", layout or VolumeLayout())
         _check_size(size_bytes, SECTOR_BYTES, home.layout)
-        return await self._catalog.change(lambda volumes: self._add(volumes, name, size_bytes, home, EMPTY))
+
+        async def edit(volumes: Volumes) -> Volume:
+            await self._add(volumes, name, size_bytes, home, EMPTY)
+            return volumes.edit(name, write_through=write_through)
+
+        return await self._change(edit)
 
     async def clone(self, source: str, snapshot: str, name: str) -> Volume:
         """Create the volume `name` from a snapshot of the volume `source`, and return its entry.
@@ -61,7 +69,7 @@ class Operations:
             await self._add(volumes, name, found.size_bytes, parent.home, found.root)
             return volumes.edit(name, origin=f"{source}@{snapshot}", hosts=parent.hosts)
 
-        return await self._catalog.change(edit)
+        return await self._change(edit)
 
     async def configure(self, name: str, **fields: object) -> Volume:
         """Replace fields of a volume's entry, and return the new entry, which applies to all later requests.
@@ -74,7 +82,7 @@ class Operations:
             _check_size(new.size_bytes, old.size_bytes, new.home.layout)
             return new
 
-        return await self._catalog.change(edit)
+        return await self._change(edit)
 
     async def delete(self, name: str) -> None:
         """Delete a volume. Raises VolumeConflict if it is in use or has snapshots."""
@@ -85,7 +93,7 @@ class Operations:
                 raise VolumeConflict(f"{name} has snapshots; delete them first")
 
         await self._gateway.await_unused(name)
-        await self._catalog.change(edit)
+        await self._change(edit)
 
     async def snapshot(self, volume: str, name: str) -> Snapshot:
         """Take and return a point-in-time snapshot, which includes at least all writes flushed before this call.
@@ -107,7 +115,7 @@ class Operations:
             volumes.edit(volume, snapshots=await self._catalog.store_snapshots(volumes[volume], snapshots))
             return snapshots[name]
 
-        return await self._catalog.change(edit)
+        return await self._change(edit)
 
     async def delete_snapshot(self, volume: str, name: str) -> None:
         """Delete a snapshot. Its clones are not affected."""
@@ -118,7 +126,7 @@ class Operations:
             del snapshots[name]
             volumes.edit(volume, snapshots=await self._catalog.store_snapshots(volumes[volume], snapshots))
 
-        await self._catalog.change(edit)
+        await self._change(edit)
 
     async def roll_back(self, name: str, snapshot: str) -> Volume:
         """Replace a volume's content with that of a snapshot, keeping its size and all its snapshots.
@@ -133,7 +141,12 @@ class Operations:
             return volumes.hand_over(name, None)
 
         await self._gateway.await_unused(name)
-        return await self._catalog.change(edit)
+        return await self._change(edit)
+
+    async def _change(self, edit: Callable[[Volumes], Awaitable[Result]]) -> Result:
+        result = await self._catalog.change(edit)
+        await self._catalog.await_origin()
+        return result
 
     async def _add(self, volumes: Volumes, name: str, size_bytes: int, beside: Home, root: Ref) -> Volume:
         _check_name(name)
@@ -240,6 +253,4 @@ def check_delta(volume: Volume, pieces: list[DeltaPiece]) -> None:
 
 async def apply_delta(disk: VolumeDevice, pieces: list[DeltaPiece]) -> None:
     """Write pieces to a volume and flush them, discarding the ranges without content. Call `check_delta` first."""
-    for piece in pieces:
-        await (disk.write(piece.start, piece.content) if piece.content else disk.discard(piece.start, piece.end))
-    await disk.flush()
+    await disk.write_all(BlockRun(piece.start, piece.end, piece.content) for piece in pieces)

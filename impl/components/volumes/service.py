@@ -11,8 +11,8 @@ from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.environment import Clock, Random
 from impl.base.errors import AmberioError, DiskFull
-from impl.base.model import INLINE_BODY_BYTES_MAX, VOLUME_OBJECTS_START, Stored, WholeBody, inline_limit_bytes
-from impl.components.volumes.catalog import VolumeCatalog, VolumeHolder
+from impl.base.model import INLINE_BODY_BYTES_MAX, VOLUME_OBJECTS_START, Head, Stored, WholeBody, inline_limit_bytes
+from impl.components.volumes.catalog import AwaitOrigin, VolumeCatalog, VolumeHolder, without_origin
 from impl.components.volumes.collector import VolumeCollector
 from impl.components.volumes.gateway import MAINTAIN_EVERY_S, Gateway
 from impl.components.volumes.log.objects import Backing, TaggedValue
@@ -37,7 +37,8 @@ class VolumeNode(ObjectNode, Protocol):
 class VolumeService(Job):
     """The block volume service of one node: its gateway, operations, background tasks and metrics.
 
-    `fetch_missing` restores, by its path, an object that a site recovery has not brought back yet.
+    `fetch_missing` restores, by its path, an object that a site recovery has not brought back yet. For
+    `await_origin` and `require_current_site`, see `VolumeCatalog`.
     """
 
     def __init__(
@@ -48,11 +49,13 @@ class VolumeService(Job):
         random: Random,
         fetch_missing: Callable[[str], Awaitable[None]],
         trace: SharedTrace | None = None,
+        await_origin: AwaitOrigin = without_origin,
+        require_current_site: AwaitOrigin = without_origin,
     ) -> None:
         self._node = node
         self.store = NodeStore(node, clock, random, settings.timeout_s, fetch_missing)
         self._backing = Backing(self.store, random, settings.cache_bytes, trace)
-        catalog = VolumeCatalog(self._backing, clock)
+        catalog = VolumeCatalog(self._backing, clock, await_origin, require_current_site)
         self.gateway = Gateway(catalog, VolumeHolder(node.node_id, node.incarnation), self._is_alive)
         self.operations = Operations(self.gateway)
         self.collector = VolumeCollector(catalog)
@@ -115,6 +118,9 @@ class NodeStore:
     async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
         return await self._patiently(partial(self._get, path, known))
 
+    async def read(self, path: str, span: range) -> bytes | None:
+        return await self._patiently(partial(self._read, path, span))
+
     async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
         condition = NO_CONDITION
         if expected is not None:
@@ -136,18 +142,29 @@ class NodeStore:
             after = page.next_after
 
     async def _get(self, path: str, known: TaggedValue | None) -> TaggedValue | None:
-        head = await self._node.head(path)
-        if head is None and path.startswith(VOLUME_OBJECTS_START):
-            await self._fetch_missing(path)
-            head = await self._node.head(path)
-        if head is None or head.etag is None:
+        if (head := await self._head(path)) is None or head.etag is None:
             return None
         tag = int(head.etag)
         if known is not None and known.tag == tag:
             return known
+        return TaggedValue(tag, await self._body(path, head, range(head.size_bytes)))
+
+    async def _read(self, path: str, span: range) -> bytes | None:
+        head = await self._head(path)
+        return None if head is None or head.etag is None else await self._body(path, head, span)
+
+    async def _head(self, path: str) -> Head | None:
+        head = await self._node.head(path)
+        if head is None and path.startswith(VOLUME_OBJECTS_START):
+            await self._fetch_missing(path)
+            head = await self._node.head(path)
+        return head
+
+    async def _body(self, path: str, head: Head, span: range) -> bytes:
         if head.body is not None:
-            return TaggedValue(tag, head.body)
-        return TaggedValue(tag, b"".join([piece async for piece in self._node.body(path, head, 0, head.size_bytes)]))
+            return head.body[span.start : span.stop]
+        stop = min(span.stop, head.size_bytes)
+        return b"".join([piece async for piece in self._node.body(path, head, span.start, stop)])
 
     async def _put(self, path: str, value: TaggedValue, condition: Condition, write_id: str) -> bool:
         stored = Stored(value.body, (), len(value.body), str(value.tag))

@@ -44,7 +44,12 @@ class VolumeSettings(ComponentSection, frozen=True):
     cache_bytes: Annotated[int, Range(0, 2**50)] = 128 * MIB
     """The size of the read cache that all volumes at a node share."""
     timeout_s: Seconds = 30.0
-    """The time for which a request to a volume waits for a quorum before it fails."""
+    """The time for which a request to a volume waits for a quorum, or for the origin, before it fails."""
+    waits_for_origin: bool = True
+    """Whether durable writes to volumes wait for the checkpoint's origin, if its mode is `write_through`.
+
+    With false, writes are much faster, but the loss of the site loses those since the last checkpoint of volumes.
+    """
     collect_every_s: Seconds = 3600.0
     """The interval between scans for unreferenced extents."""
     trace_file: Path | None = None
@@ -61,6 +66,9 @@ class VolumeSettings(ComponentSection, frozen=True):
             if protocol in served and not means and protocol not in self.anonymous:
                 why = f"no client could authenticate at {protocol}_bind_addr"
                 source.error("anonymous", list(self.anonymous), f"{why}; {remedy}add {protocol} on a trusted network")
+
+    def anonymous_listeners(self) -> tuple[str, ...]:
+        return tuple(f"{protocol}_bind_addr" for protocol in self.anonymous)
 
     def certificates(self, node: NodeSettings) -> Mapping[str, PeerTlsSettings]:
         return {"volumes.tls": self.tls} if self.tls and node.nbd_bind_addr else {}

@@ -2,6 +2,7 @@
 
 import hashlib
 import shutil
+import struct
 import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator
@@ -9,7 +10,7 @@ from contextlib import contextmanager
 from enum import StrEnum
 from itertools import groupby
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, Final
 
 import botocore.session
 import msgspec
@@ -22,6 +23,9 @@ from impl.components.volumes.operations import CONTENT_BYTES_MAX, Delta, DeltaPi
 from impl.host.progress import progress
 
 Pieces = list[DeltaPiece]
+
+QCOW2_EXTERNAL_DATA: Final = 1 << 2
+"""The bit among a qcow2 header's incompatible features that says that the data is in another file."""
 
 
 class Format(StrEnum):
@@ -79,7 +83,12 @@ def pieces_of(image: BinaryIO) -> Iterator[Pieces]:
 
 @contextmanager
 def read_image(file: Path, kind: Format) -> Iterator[BinaryIO]:
-    """Open a disk image for reading as raw bytes. A qcow2 image is first converted to a temporary file by qemu-img."""
+    """Open a disk image for reading as raw bytes. A qcow2 image is first converted to a temporary file by qemu-img.
+
+    Raises CommandError if a qcow2 image refers to another file.
+    """
+    if kind is Format.QCOW2:
+        _require_self_contained(file)
     with tempfile.TemporaryDirectory() as scratch:
         raw = file if kind is Format.RAW else _convert(file, kind, Path(scratch), Format.RAW)
         with raw.open("rb") as image:
@@ -101,6 +110,17 @@ def write_image(file: Path, kind: Format, size_bytes: int, deltas: Iterable[Piec
                 image.seek(piece.start)
                 image.write(piece.content)
         (raw if kind is Format.RAW else _convert(raw, Format.RAW, Path(scratch), kind)).rename(file)
+
+
+def _require_self_contained(file: Path) -> None:
+    """Refuse a qcow2 image with a backing file or an external data file, which can name any file of this machine."""
+    with file.open("rb") as image:
+        version, backing_at, features = struct.unpack(">4xIQ56xQ", image.read(80).ljust(80, b"\0"))
+    if backing_at or (version >= 3 and features & QCOW2_EXTERNAL_DATA):
+        raise CommandError(
+            f"{file} refers to another file, whose content would be imported; if you trust the image, merge the files "
+            "with `qemu-img convert` first"
+        )
 
 
 def _convert(source: Path, kind: Format, directory: Path, wanted: Format) -> Path:

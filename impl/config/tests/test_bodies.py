@@ -44,7 +44,7 @@ def test_the_longest_prefix_chooses_the_code_and_internal_registers_have_none() 
         ({"replication": 7}, "it needs 7 nodes"),
         ({"lrc": {"k": 5}}, "make k a multiple of local"),
         ({"rs": {}, "replication": 3}, "so is replication; use one of them"),
-        ({"rs": "4+2"}, "bodies.rs is '4.2': use a mapping"),
+        ({"rs": "4+2"}, "bodies.rs is a text: use a mapping"),
         ({"rules": [{"prefix": "a"}, {"prefix": "a"}]}, "give each rule its own"),
     ],
 )

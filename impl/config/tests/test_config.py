@@ -1,10 +1,12 @@
-"""The configuration: every error is named at once, with its key, the value seen and what would be right."""
+"""The configuration: every error is named at once, with its key, what is wrong and what would be right."""
 
+import itertools
 import os
 import socket
 import subprocess
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, get_args
 
@@ -14,7 +16,7 @@ import yaml
 
 from impl.base.errors import ConfigError
 from impl.bodies.backends import BACKENDS
-from impl.cluster.registry.embedded import Wanted, open_cluster
+from impl.cluster.registry.embedded import Wanted, open_cluster, record_of, recorded, understood
 from impl.cluster.registry.file import DirectoryFile
 from impl.config import storage
 from impl.config.apis import S3Settings
@@ -157,12 +159,12 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
     lines = errors_in(tmp_path, content, environment={}).split("\n")
     wanted = [
         "auth.cluster_secret is ${AMBERIO_SECRET}: this environment variable is not set; export it, or write the value",
-        "initial_cluster.nodes[1].bind_addr is somewhere: use host:port, such as 127.0.0.1:8080",
+        "initial_cluster.nodes[1].bind_addr is not valid: use host:port, such as 127.0.0.1:8080",
         "initial_cluster.nodes[2].disks is empty: give a list with at least one entry",
         "initial_cluster.replication.min_write_replicas is 4 but the cluster has 3 nodes; use 2",
         "limits.requests_max is 0: use a whole number from 1 to",
         "limits.idle_s is -1: use a number above 0, such as 75",
-        "trace.enabled is 'yes': use true or false",
+        "trace.enabled is a text: use true or false",
         "limts is an unknown key: did you mean limits? known here:",
         "initial_cluster.replication.factr is an unknown key: did you mean factor? known here:",
     ]
@@ -179,19 +181,19 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         ("", "must be a mapping of sections"),
         (tree(1, initial_cluster=None), "initial_cluster.nodes is missing: give a list"),
         (tree(1, initial_cluster={"nodes": []}), "initial_cluster.nodes is empty: give a list"),
-        (tree(1, initial_cluster={"nodes": "n1"}), "initial_cluster.nodes is 'n1': use a list"),
-        (tree(1, initial_cluster={"nodes": ["n1"]}), "initial_cluster.nodes[0] is 'n1': use a mapping"),
+        (tree(1, initial_cluster={"nodes": "n1"}), "initial_cluster.nodes is a text: use a list"),
+        (tree(1, initial_cluster={"nodes": ["n1"]}), "initial_cluster.nodes[0] is a text: use a mapping"),
         (tree(1, auth={"cluster_secret": SECRET[:14]}), "auth.cluster_secret is (hidden): it is too short"),
         (tree(1, encryption={"keys": [{"secret": SECRET[:14]}]}), "keys[0].secret is (hidden): it is too short"),
         (tree(1, auth=None), "auth is missing: give this section"),
         (tree(1, auth={"cluster_secret": "${S}"}), "auth.cluster_secret is (hidden): it is too short"),
         (tree(1, auth={"cluster_secret": "${UNSET}"}), "auth.cluster_secret is ${UNSET}: this environment variable"),
-        (with_nodes(bind_addr="127.0.0.1"), "nodes[0].bind_addr is 127.0.0.1: use host:port"),
-        (with_nodes(bind_addr="127.0.0.1:99999"), "nodes[0].bind_addr is 127.0.0.1:99999: use host:port"),
-        (with_nodes(bind_addr=":80"), "nodes[0].bind_addr is :80: use host:port"),
-        (with_nodes(advertise_addr="n1:0"), "nodes[0].advertise_addr is n1:0: use host:port"),
-        (with_nodes(node_id="a b"), "nodes[0].node_id is a b: use 1 to 32 letters, digits"),
-        (with_nodes(node_id="n" * 33), "nodes[0].node_id is nnn"),
+        (with_nodes(bind_addr="127.0.0.1"), "nodes[0].bind_addr is not valid: use host:port"),
+        (with_nodes(bind_addr="127.0.0.1:99999"), "nodes[0].bind_addr is not valid: use host:port"),
+        (with_nodes(bind_addr=":80"), "nodes[0].bind_addr is not valid: use host:port"),
+        (with_nodes(advertise_addr="n1:0"), "nodes[0].advertise_addr is not valid: use host:port"),
+        (with_nodes(node_id="a b"), "nodes[0].node_id is not valid: use 1 to 32 letters, digits"),
+        (with_nodes(node_id="n" * 33), "nodes[0].node_id is not valid"),
         (with_nodes(disks=[{"path": "a"}, {"path": "b"}, {"path": "a"}]), "/a: another disk of this node has it"),
         (
             with_nodes(disks=[{"path": f"/{n}"} for n in range(33)]),
@@ -207,17 +209,17 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
             replicated(3, min_write_replicas=1),
             "min_write_replicas is 1: two writes could miss each other, or a lost disk hold the only copy",
         ),
-        (replicated(3, factor="three"), "replication.factor is 'three': use a whole number from 1 to 16"),
-        (replicated(3, factor=True), "replication.factor is True: use a whole number"),
+        (replicated(3, factor="three"), "replication.factor is a text: use a whole number from 1 to 16"),
+        (replicated(3, factor=True), "replication.factor is a boolean: use a whole number"),
         (replicated(3, total_slots=0), "replication.total_slots is 0: use a whole number from 1 to 65536"),
         (tree(1, archive={"mode": "write_back"}), "archive.archive_type is none: a mode needs an origin; use s3 or"),
         (tree(1, archive={"archive_type": "s3"}), "archive.s3.bucket is missing: give a text"),
         (tree(1, archive={"archive_type": "directory"}), "archive.directory.path is missing: give a path"),
         (bucket(endpoint="http://127.0.0.1:1"), "endpoint is http://127.0.0.1:1: this sends data in the clear; use"),
-        (bucket(endpoint="s3.example.org"), "archive.s3.endpoint is s3.example.org: use a URL"),
+        (bucket(endpoint="s3.example.org"), "archive.s3.endpoint is not valid: use a URL"),
         (bucket(credentials={"access_key_id": "a"}), "archive.s3.credentials.secret_access_key is missing: give both"),
         (tree(1, init_scan={"enabled": True}), "init_scan.enabled is true: there is nothing to import without an"),
-        (tree(1, registry={"backend": "zk"}), "registry.backend is 'zk': use embedded or gossip or redis or etcd"),
+        (tree(1, registry={"backend": "zk"}), "registry.backend is not valid: use embedded or gossip or redis or etcd"),
         (tree(1, registry={"gossip": {"seeds": []}}), "registry.gossip is set: backend is embedded"),
         (tree(1, registry={"backend": "gossip", "gossip": {"transport": "udp"}}), "use internal_http"),
         (
@@ -237,17 +239,17 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
             with_nodes(tls_bind_addr="127.0.0.1:8443"),
             "tls is missing: a node has a tls_bind_addr; give certificate_file",
         ),
-        (with_nodes(tls_bind_addr="8443"), "nodes[0].tls_bind_addr is 8443: use host:port"),
+        (with_nodes(tls_bind_addr="8443"), "nodes[0].tls_bind_addr is not valid: use host:port"),
         (tree(1, tls={"cert": "x"}), "tls.certificate_file is missing"),
         (with_nodes(peer_advertise_addr="a:1"), "nodes[0].peer_advertise_addr is a:1: this node has no peer_bind_addr"),
         (tree(1, peer_tls={}), "peer_tls is set: n1 must have a peer_bind_addr, as TLS needs a port of its own"),
         (tree(1, trace={"enabled": True}), "trace.directory is missing: tracing is on; give the directory"),
-        (tree(1, logging={"level": "loud"}), "logging.level is 'loud': use debug or info or warning or error"),
+        (tree(1, logging={"level": "loud"}), "logging.level is not valid: use debug or info or warning or error"),
         (tree(1, routes={"n9": "127.0.0.1:1"}), "routes.n9 is an unknown key: known here: n1"),
-        (tree(1, routes={"n1": "nowhere"}), "routes.n1 is nowhere: use host:port"),
+        (tree(1, routes={"n1": "nowhere"}), "routes.n1 is not valid: use host:port"),
     ],
 )
-def test_an_error_states_the_key_its_value_and_what_would_be_right(tmp_path: Path, content: object, error: str) -> None:
+def test_an_error_states_the_key_the_mistake_and_the_remedy(tmp_path: Path, content: object, error: str) -> None:
     errors = errors_in(tmp_path, content, {"AMBERIO_SECRET": SECRET, "S": "short"})
     assert error in errors and all("config.yaml: " in line for line in errors.split("\n"))
 
@@ -391,6 +393,16 @@ def test_a_damaged_record_of_the_cluster_is_refused_and_left_alone(tmp_path: Pat
     assert (tmp_path / "cluster.json").read_bytes() == content
 
 
+def test_no_flipped_bit_makes_a_node_use_another_record_of_the_cluster() -> None:
+    wanted = msgspec.structs.replace(WANTED, total_slots=2)
+    record = record_of(wanted)
+    for position, bit in itertools.product(range(len(record)), range(8)):
+        flipped = bytearray(record)
+        flipped[position] ^= 1 << bit
+        with suppress(ConfigError):
+            assert recorded(understood(bytes(flipped), wanted)) == record
+
+
 # -- the command line
 
 
@@ -444,7 +456,7 @@ def test_a_bad_configuration_is_reported_line_by_line_with_exit_code_2(tmp_path:
     content = of_one(tmp_path, limts={}, logging={"level": "loud"})
     ended = server(tmp_path, content)
     assert_refused(
-        ended, "amberio: config.yaml: limts is an unknown key", "amberio: config.yaml: logging.level is 'loud'"
+        ended, "amberio: config.yaml: limts is an unknown key", "amberio: config.yaml: logging.level is not valid"
     )
     assert len(ended.stderr.splitlines()) == 2
 
@@ -534,8 +546,8 @@ def test_storage_keys_that_contradict_each_other_are_refused(tmp_path: Path) -> 
     whole = with_nodes(disks=[{"path": "/a"}, {"path": "/b"}])
     whole |= {"storage": {"engine": "memory", "path": "/c"}, "storage_backend": "files", "storage_root": "/d"}
     message = errors_in(tmp_path, whole)
-    assert "storage_backend is files but storage.engine is memory" in message
-    assert "storage_root is /d but storage.path is /c" in message
+    assert "storage_backend is set but storage.engine has another value" in message
+    assert "storage_root is set but storage.path has another value" in message
     assert "storage.engine is memory but n1 has several disks" in message
 
 

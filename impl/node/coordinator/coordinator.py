@@ -26,9 +26,10 @@ from impl.base.errors import (
     RegisterLost,
     VersionNotLoaded,
 )
-from impl.base.model import JOURNALS_START, NO_BALLOT, SYSTEM_START, Ballot, Head, Register, ReplicaSet
+from impl.base.model import JOURNALS_START, NO_BALLOT, SYSTEM_START, UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases, QuorumWait
+from impl.node.deadlines import is_overdue, overdue_refusal
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
@@ -37,7 +38,7 @@ from impl.protocol.acceptor import known, on_claim
 from impl.protocol.change import Result, admitted_etag, apply, buries_import, described, lacks_version
 from impl.protocol.events import Outcome
 from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, Reply, Request, State
-from impl.protocol.operations import READ, Change, Release, Write
+from impl.protocol.operations import READ, Change, Release, Write, with_queueing
 from impl.protocol.proposer import (
     BallotLease,
     JointTally,
@@ -100,6 +101,7 @@ class _Operation:
         self.highest = NO_BALLOT
         self.absent_until_s = math.inf
         self.confirm: Callable[[], Awaitable[None]] | None = None
+        self.own = UNPROMISED
         self.full_disks = 0
         self.reply_epoch = 0
         self.epoch = 0
@@ -179,7 +181,8 @@ class Coordinator:
             NoQuorum: Too few replicas agreed in time, and certainly nothing was written.
             OutcomeUnknown: The write may or may not have taken effect.
             DiskFull: Replicas refused the change for lack of space.
-            Overloaded: Too many requests are waiting for this path, or the object was evicted during the write.
+            Overloaded: Too many requests are waiting for this path, the object was evicted during the write, or the
+                write's deadline has passed.
             NotReady: This node must not coordinate now.
             LookupExpired: The path has no head, and `absent_until_s` has passed (Lookup.tla).
             VersionNotLoaded: The change needs a version that has left the head. Load that version, and try again.
@@ -321,7 +324,7 @@ class Coordinator:
         except RegisterLost:
             await self._rejoin(operation)
             own = await self._registers.read(operation.path)
-        lease = self._leases.take(operation.path)
+        operation.own, lease = own, self._leases.take(operation.path)
         if lease is not None and await self._may_use(operation, lease, own):
             return await self._propose(operation, lease.ballot, dict(lease.states))
         is_first = may_claim(self._node_id, operation.group, own) and self._context.is_replica(operation.slot)
@@ -402,7 +405,7 @@ class Coordinator:
                 await self._supersede(operation, ballot, states)  # a row with only a promise is never collected
                 raise
         self._check_reply_epoch(operation)
-        proposal = propose(operation.change, ballot, following, states)
+        proposal = propose(_with_records(operation, states), ballot, following, states)
         sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
@@ -413,6 +416,9 @@ class Coordinator:
             raise VersionNotLoaded(f"the versions of {operation.path!r} are changing too often; slow down")
         if write and outcome == "applied" and buries_import(write, proposal.found):
             raise Overloaded(f"{operation.path!r} was evicted while a new version was written; try again")
+        if outcome == "applied" and self._is_overdue(operation.change):
+            await self._supersede(operation, ballot, states)
+            raise overdue_refusal(operation.path)
         # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
         is_absent = proposal.found is None or proposal.found.is_vacant or proposal.found.is_dropped
         if is_absent and self._clock.monotonic_s() >= operation.absent_until_s:
@@ -439,7 +445,7 @@ class Coordinator:
         Return None if the caller must prepare instead, for example because this node's replica has already made a
         promise, or lacks parts or disk space.
         """
-        if not operation.group.is_claimable:
+        if not operation.group.is_claimable or self._is_overdue(operation.change):
             return None
         ballot = Ballot(0, self._node_id)
         following = await self._rounds.fresh(operation.highest)
@@ -523,6 +529,9 @@ class Coordinator:
             )
         )
 
+    def _is_overdue(self, change: Change) -> bool:
+        return is_overdue(change, self._context.liveness.clocks.quorum_time)
+
     def _check_reply_epoch(self, operation: _Operation) -> None:
         if operation.reply_epoch != self._fence.epoch:
             raise _Lost(NO_BALLOT)
@@ -555,6 +564,17 @@ class Coordinator:
         if len(others) < len(nodes):
             self._replica.handle(request, partial(count, self._node_id))
         return is_decided or await deciding.decided(left_s)
+
+
+def _with_records(operation: _Operation, states: dict[str, State]) -> Change:
+    """Return an operation's change, with what the replicas have recorded about the shipping of the head it replaces."""
+    found = highest_accepted(states).head
+    if found is None or not found.origin or not isinstance(operation.change, Write):
+        return operation.change
+    known: tuple[Register | State, ...] = (operation.own, *states.values())
+    refused = (each.head.generation for each in known if each.head and each.quarantined and each.quarantined.is_refusal)
+    shipped = max(each.archived for each in known)
+    return with_queueing(operation.change, shipped=shipped, refused=max(refused, default=0))
 
 
 def _preparing(path: str, group: ReplicaSet, ballot: Ballot) -> events.Prepare:

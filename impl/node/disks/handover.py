@@ -21,7 +21,7 @@ from impl.node.disks.trace import HandoverTrace
 from impl.protocol.acceptor import raised_floors
 from impl.protocol.disks import Handover, handed_over
 from impl.storage.disks import DataDisk, listed_in
-from impl.storage.engine import BACKFILLED, PROMISED, Batch, CorruptRow, CorruptRows, DiskState, Put, View
+from impl.storage.engine import BACKFILLED, PROMISED, STAMPED, Batch, CorruptRow, CorruptRows, DiskState, Put, View
 from impl.storage.register_cache import content_bytes
 
 ROUNDS_MAX: Final = 8
@@ -197,6 +197,7 @@ def _taking_over(source: DiskState, slots: frozenset[int], state: DiskState) -> 
     floors = raised_floors(state.floors, ((slot, floor) for slot, floor in source.floors.items() if slot in slots))
     numbers = {
         PROMISED: max(source.number(PROMISED), state.number(PROMISED)),
+        STAMPED: max(source.number(STAMPED), state.number(STAMPED)),
         BACKFILLED: min(source.number(BACKFILLED), state.number(BACKFILLED)),
     }
     return Batch(floors=floors, numbers=numbers)

@@ -21,6 +21,7 @@ from impl.base.background import Job
 from impl.base.errors import AmberioError, ConfigError, DiskConflict, InvalidArgument, NeverWritten
 from impl.config.cluster import DISKS_MAX, DiskSettings
 from impl.config.settings import Settings
+from impl.host.birth_stamp import BIRTH_STAMP
 from impl.node.context import NodeContext
 from impl.node.disks.rebalancer import Rebalancer
 from impl.node.membership.rejoiner import Rejoiner
@@ -35,7 +36,7 @@ from impl.storage.reserve import RESERVE, Reserve
 
 CLOSE_S: Final = 5.0
 """The time for which the replacement of a disk waits for calls to the failed disk to end."""
-_LEFT_OVER: Final = frozenset({LOCK, RESERVE, AUDIT, *OF_THE_NODE})
+_LEFT_OVER: Final = frozenset({LOCK, BIRTH_STAMP, RESERVE, AUDIT, *OF_THE_NODE})
 """The names of the files that a node may have left in an empty directory which it then did not use.
 
 In any other directory, files with these names belong to somebody else, and the directory is not empty.

@@ -19,6 +19,7 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import AmberioError, NotReady
+from impl.host.birth_stamp import BIRTH_STAMP
 from impl.node.context import NodeContext
 from impl.node.disks.bodies import FileMover
 from impl.node.disks.handover import RowMover
@@ -34,7 +35,7 @@ PROBE_EVERY_S: Final = 1.0
 """The interval between checks that each disk is still present."""
 SOON_S: Final = 0.05
 RETRY_MOST_S: Final = 30.0
-_OURS: Final = (SLOTS, MIRRORS, CORRUPT, AUDIT, HOT, *OF_THE_NODE, RESERVE, NEXT_TABLE, DISK_TABLE, LOCK)
+_OURS: Final = (SLOTS, MIRRORS, CORRUPT, AUDIT, HOT, *OF_THE_NODE, RESERVE, NEXT_TABLE, DISK_TABLE, BIRTH_STAMP, LOCK)
 Relocate = Callable[[Path, Sequence[Path]], Awaitable[None]]
 """A callback that moves files which a node keeps only on its first disk, such as the audit log.
 

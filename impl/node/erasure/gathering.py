@@ -2,16 +2,19 @@
 
 The shards are first requested where they are expected. If one is not there, all nodes are asked what they have, because
 after a membership change a shard need not be where a writer would put it today.
+
+A reader may need only a range of each wanted shard. Decoding needs whole shards, so as soon as any other shard is
+requested, those of which only a range was fetched are requested again.
 """
 
 import asyncio
-from collections.abc import Collection, Coroutine, Iterable
+from collections.abc import Collection, Coroutine, Iterable, Mapping
 from typing import Any, Final
 
 from impl.base.errors import AmberioError, ChecksumMismatch, NeverWritten, NoQuorum
 from impl.base.model import PartRef
-from impl.bodies import shard
-from impl.bodies.shard import Shard
+from impl.bodies import codec, shard
+from impl.bodies.shard import Piece
 from impl.node.erasure.calls import FindShards, FoundShards, StripeQuery
 from impl.node.erasure.holders import Holders
 from impl.protocol.striping import Copy, sources
@@ -23,18 +26,25 @@ HEDGE_S: Final = 0.25
 class Gathering:
     """A single attempt to fetch enough shards of a stripe from the nodes that hold them.
 
-    `expected` has the (node, shard index) pairs to try first. After `run`, `was_hedged` is true if extra shards were
-    requested because a node was slow, and `has_missed` is true if a node lacked its shard.
+    `expected` has the (node, shard index) pairs to try first. `spans` has the offsets that are needed of each wanted
+    shard, by default all. After `run`, `was_hedged` is true if extra shards were requested because a node was slow, and
+    `has_missed` is true if a node lacked its shard.
     """
 
-    def __init__(self, holders: Holders, slot: int, stripe: PartRef, expected: Iterable[Copy]) -> None:
+    def __init__(
+        self, holders: Holders, slot: int, stripe: PartRef, expected: Iterable[Copy], spans: Mapping[int, range] = {}
+    ) -> None:
         self._holders = holders
         self._slot = slot
         self._stripe = stripe
         self._code = shard.code_of(stripe)
         self._untried = dict.fromkeys(expected)
         self._tried: set[Copy] = set()
-        self._got: dict[int, tuple[Copy, Shard]] = {}
+        self._whole = range(codec.shard_bytes(self._code, stripe.size_bytes))
+        self._spans = spans
+        self._is_decoding = False
+        self._got: dict[int, tuple[Copy, Piece]] = {}  # whole shards
+        self._cut: dict[int, tuple[Copy, Piece]] = {}  # the needed range of each shard
         self._pending: dict[asyncio.Task[None], int | None] = {}  # the shard that each fetches; None if it searches
         self._slow: set[asyncio.Task[None]] = set()
         self._has_searched = False
@@ -42,18 +52,21 @@ class Gathering:
         self.was_hedged = False
         self.has_missed = False
 
-    async def run(self, wanted: Collection[int]) -> dict[Copy, Shard]:
+    async def run(self, wanted: Collection[int]) -> dict[Copy, Piece]:
         """Fetch the shards with the wanted indexes, or enough other shards to rebuild them.
 
         Returns:
-            The fetched shards that are needed, by (node, shard index). The caller must do any decoding.
+            Pieces by (node, shard index), in the order of the indexes. If they have exactly the wanted indexes, they
+            are the ranges in `spans`. Otherwise they are whole shards, which the caller must decode.
 
         Raises:
             ChecksumMismatch: Too few shards exist, so the stripe is lost.
             NoQuorum: Too few shards were fetched, but a node that failed to respond may have more.
         """
         try:
-            while (chosen := sources(self._code, wanted, self._got)) is None:
+            while not self._cut.keys() >= set(wanted):
+                if (chosen := sources(self._code, wanted, self._got)) is not None:
+                    return dict(self._got[index] for index in sorted(chosen))
                 self._ask_more(wanted)
                 if not self._pending:
                     raise self._failure()
@@ -61,7 +74,7 @@ class Gathering:
         finally:
             for task in self._pending:
                 task.cancel()
-        return dict(self._got[index] for index in sorted(chosen))
+        return dict(self._cut[index] for index in sorted(wanted))
 
     def _ask_more(self, wanted: Collection[int]) -> None:
         awaited = {index for task, index in self._pending.items() if task not in self._slow}
@@ -76,7 +89,9 @@ class Gathering:
             awaited.add(None)
         if None in awaited:  # what is missing may yet be found, which is cheaper than decoding
             chosen = likely.intersection(wanted)
-        for index in sorted((chosen if chosen is not None else possible) - prompt):
+        asked = chosen if chosen is not None else possible
+        self._is_decoding |= not asked.issubset(wanted)
+        for index in sorted(asked - prompt - (set() if self._is_decoding else self._cut.keys())):
             if copies := [copy for copy in self._untried if copy[1] == index]:
                 self.was_hedged |= bool(self._slow)
                 self._begin(self._fetch(self._take(copies)), index)
@@ -110,12 +125,22 @@ class Gathering:
             task.result()
 
     async def _fetch(self, copy: Copy) -> None:
+        index = copy[1]
+        needed = self._spans.get(index, self._whole)
+        span = self._whole if self._is_decoding else needed
         try:
-            self._got[copy[1]] = copy, await self._holders.get(copy, self._slot, self._stripe)
+            piece = await self._holders.get(copy, self._slot, self._stripe, span)
         except NeverWritten:
             self.has_missed = True
         except AmberioError as error:
             self._failures.append(error)
+        else:
+            if span == self._whole:
+                self._got[index] = copy, piece
+                piece = piece._replace(content=piece.content[needed.start : needed.stop])
+            else:
+                self._untried[copy] = None  # its whole shard may yet be needed
+            self._cut[index] = copy, piece
 
     async def _find(self, node: str) -> None:
         try:
@@ -128,9 +153,14 @@ class Gathering:
             self._untried.update({(node, at): None for at in found.indexes if (node, at) not in self._tried})
 
     def _failure(self) -> AmberioError:
-        few = f"only the shards {sorted(self._got)} of part {self._stripe.digest} ({self._code}) could be fetched"
+        few = f"only the shards {sorted(self._cut)} of part {self._stripe.digest} ({self._code}) could be fetched"
         return (
             NoQuorum(f"{few}: {self._failures[0]}")
             if self._failures
             else ChecksumMismatch(f"{few}, and no node has more")
         )
+
+
+def by_index(pieces: Mapping[Copy, Piece]) -> dict[int, Piece]:
+    """Return a result of `Gathering.run` by shard index alone."""
+    return {index: piece for (_, index), piece in pieces.items()}

@@ -8,7 +8,7 @@ memory, and change only on the event loop.
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
 from itertools import count
 from typing import Final, NamedTuple
 
@@ -16,9 +16,9 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl.base import metrics
-from impl.base.errors import ChecksumMismatch, DigestMismatch, DiskFailed, InternalError, NeverWritten
+from impl.base.errors import ChecksumMismatch, DigestMismatch, DiskFailed, InternalError, InvalidArgument, NeverWritten
 from impl.base.model import PartRef
-from impl.bodies import shard
+from impl.bodies import codec, shard
 from impl.node.context import NodeContext
 from impl.node.erasure.calls import FoundShards, ShardListing, StripeQuery
 from impl.protocol import stripe_events as events
@@ -147,29 +147,16 @@ class ShardHolder:
             self._unreadable.discard((slot, name))
             return self._tracer.emit(events.StoreShard(stripe=traced(slot, found[0]), task=task, index=found[1]))
 
-    async def get(self, slot: int, name: str) -> bytes:
-        """Read and verify a shard, and return its whole file, including the header.
+    async def get(self, slot: int, name: str, span: range) -> shard.Piece:
+        """Read and verify the bytes of a shard's content at the offsets in `span`.
 
         Raises NeverWritten if the shard is missing, corrupt or unreadable. In the last two cases, its stripe is also
         queued for repair.
         """
-        self._check_disk(slot)
-        if (found := shard.named(name)) is None:
-            raise NeverWritten(f"{name[:200]!r} is not the name of a shard")
-        try:
-            file = await self._files.get(slot, name)
-        except (ChecksumMismatch, InternalError) as error:
-            self.is_corrupt(slot, name)
-            raise NeverWritten(f"the shard {found[1]} cannot be read here: {error}") from error
-        except NeverWritten:
-            if self._spread.is_spread and not self._directories.is_whole:
-                raise DiskFailed(
-                    f"the shard {found[1]} is on no disk that {self._topology.node_id} has in service"
-                ) from None
-            raise
-        self._unreadable.discard((slot, name))
-        self._totals.shards["read"] += 1
-        return file
+        with self._reading(slot, name) as stripe:
+            if not 0 <= span.start <= span.stop <= codec.shard_bytes(shard.code_of(stripe), stripe.size_bytes):
+                raise InvalidArgument(f"the shard {name} does not have the bytes from {span.start} to {span.stop}")
+            return await self._files.get_piece(slot, name, span)
 
     def is_corrupt(self, slot: int, name: str) -> None:
         """Record that a shard is corrupt or unreadable, and queue its stripe for repair.
@@ -274,9 +261,30 @@ class ShardHolder:
         finally:
             self._relied_on -= keys
 
+    @contextmanager
+    def _reading(self, slot: int, name: str) -> Iterator[PartRef]:
+        """Return a context for one read of a shard, which yields its stripe, and raises as `get` does."""
+        self._check_disk(slot)
+        if (found := shard.named(name)) is None:
+            raise NeverWritten(f"{name[:200]!r} is not the name of a shard")
+        try:
+            yield found[0]
+        except (ChecksumMismatch, InternalError) as error:
+            self.is_corrupt(slot, name)
+            raise NeverWritten(f"the shard {found[1]} cannot be read here: {error}") from error
+        except NeverWritten:
+            if self._spread.is_spread and not self._directories.is_whole:
+                raise DiskFailed(
+                    f"the shard {found[1]} is on no disk that {self._topology.node_id} has in service"
+                ) from None
+            raise
+        self._unreadable.discard((slot, name))
+        self._totals.shards["read"] += 1
+
     async def _is_good(self, slot: int, name: str) -> bool:
         try:
-            await self.get(slot, name)
+            with self._reading(slot, name):
+                await self._files.get(slot, name)
         except NeverWritten:
             return False
         return True

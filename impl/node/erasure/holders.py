@@ -6,10 +6,10 @@ from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
-from impl.base.errors import AmberioError, ChecksumMismatch, PeerError
+from impl.base.errors import AmberioError, PeerError
 from impl.base.model import PartRef
 from impl.bodies import shard
-from impl.bodies.shard import Shard
+from impl.bodies.shard import Piece, Shard
 from impl.cluster import wire
 from impl.node.context import NodeContext
 from impl.node.erasure import calls
@@ -58,24 +58,17 @@ class Holders:
         header = wire.PartHeader(slot, shard.seal_of(one.name, chunks), sum(map(len, chunks)), one.name, task)
         return await self._peers.put_shard(node, header, chunks, self._timing.part_s)
 
-    async def get(self, copy: Copy, slot: int, stripe: PartRef) -> Shard:
-        """Fetch and verify one shard of a stripe. `copy` is the node to ask and the index of the shard.
+    async def get(self, copy: Copy, slot: int, stripe: PartRef, span: range) -> Piece:
+        """Fetch a verified byte range of one shard. `copy` is the node to ask and the index of the shard.
 
         Raises:
             NeverWritten: The node has no intact copy of the shard.
-            PeerError: The request failed, or the shard was corrupted in transit.
+            PeerError: The request failed, or the bytes were corrupted in transit.
         """
         node, name = copy[0], shard.name_of(stripe, copy[1])
         if node == self._node_id:
-            return shard.parse(name, await self.own.get(slot, name), is_verified=True)
-        seal, chunks = await self._peers.get_shard(node, slot, name, self._timing.part_s)
-        try:
-            if shard.seal_of(name, chunks) != seal:
-                raise ChecksumMismatch(f"the shard {name} does not have the digest that came with it")
-            return await asyncio.to_thread(lambda: shard.parse(name, b"".join(chunks)))
-        except ChecksumMismatch as error:
-            self._peers.distrust(node, str(error))
-            raise PeerError(f"{node} has the shard {copy[1]}, but it was corrupted in transit") from error
+            return await self.own.get(slot, name, span)
+        return await self._peers.get_shard(node, slot, name, span, self._timing.part_s)
 
     async def ask(self, node: str, call: ShardCall, result: type[Result], locally: Respond | None = None) -> Result:
         """Send a request about shards to a node, and return the response decoded as the type `result`.

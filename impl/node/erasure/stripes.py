@@ -3,7 +3,8 @@
 A write is done once its shards would survive the loss of any one failure domain. The remaining shards follow, or are
 repaired later. In a cluster of one node, the failure domains are the disks, and the write waits for all shards.
 
-A read fetches the data shards that hold its bytes, and decodes only if one of them cannot be fetched in time.
+A read fetches only its own bytes from the data shards. If one of those cannot be fetched in time, the read decodes
+whole shards, because only a whole result can be compared with the writer's digest.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from impl.base.model import PartRef
 from impl.bodies import codec, shard
 from impl.bodies.shard import Shard
 from impl.node.context import NodeContext
-from impl.node.erasure.gathering import HEDGE_S, Gathering
+from impl.node.erasure.gathering import HEDGE_S, Gathering, by_index
 from impl.node.erasure.holder import StripeTotals, causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen
 from impl.node.erasure.homes import Homes
@@ -88,22 +89,22 @@ class Stripes:
 
     async def _from_shards(self, slot: int, stripe: PartRef, span: range) -> bytes:
         code = shard.code_of(stripe)
-        wanted = codec.covering(code, stripe.size_bytes, span)
-        gathering = Gathering(self._holders, slot, stripe, _at_home(self._homes.of(slot, code).nodes))
-        shards = list((await gathering.run(wanted)).values())
-        self._totals.stripes.update(read=1, hedged=int(gathering.was_hedged))
-        if [each.number for each in shards] == list(wanted):
-            shards = shard.rebuilt(shards, wanted)  # nothing to decode: this only compares their headers
-        else:
-            self._totals.stripes["decoded"] += 1
-            shards = await asyncio.to_thread(shard.rebuilt, shards, wanted)
-            if gathering.has_missed:
-                self._holders.own.on_damage(slot, stripe)
         each_bytes = codec.shard_bytes(code, stripe.size_bytes)
-        return b"".join(
-            each.content[max(0, span.start - each.number * each_bytes) : span.stop - each.number * each_bytes]
-            for each in shards
-        )
+        spans = {
+            index: range(max(0, span.start - index * each_bytes), min(span.stop - index * each_bytes, each_bytes))
+            for index in codec.covering(code, stripe.size_bytes, span)
+        }
+        gathering = Gathering(self._holders, slot, stripe, _at_home(self._homes.of(slot, code).nodes), spans)
+        pieces = by_index(await gathering.run(spans))
+        self._totals.stripes.update(read=1, hedged=int(gathering.was_hedged))
+        if pieces.keys() == spans.keys():
+            shard.common_digests(stripe, pieces)
+            return b"".join(piece.content for piece in pieces.values())
+        self._totals.stripes["decoded"] += 1
+        shards = await asyncio.to_thread(shard.rebuilt, stripe, pieces, spans)
+        if gathering.has_missed:
+            self._holders.own.on_damage(slot, stripe)
+        return b"".join(each.content[spans[each.number].start : spans[each.number].stop] for each in shards)
 
     async def _scatter(self, slot: int, stripe: PartRef, chunks: Sequence[bytes], whole: bool) -> None:
         code = shard.code_of(stripe)

@@ -171,4 +171,4 @@ def _others(homes: Homes, path: str, slot: int, head: Head | None) -> list[PartR
     if head is None or path.startswith(UPLOAD_PARTS_START):
         return []
     code = homes.code_of(path, slot)
-    return list({ref.digest: ref for each in head.versions for ref in each.parts if ref.code != code}.values())
+    return list({ref.digest: ref for each in head.bodies for ref in each.parts if ref.code != code}.values())

@@ -20,7 +20,7 @@ from impl.bodies import shard
 from impl.cluster.liveness import Liveness
 from impl.node.context import NodeContext
 from impl.node.erasure.calls import ListShards, RepairReport, RetireShard, ShardListing, StripeQuery
-from impl.node.erasure.gathering import Gathering
+from impl.node.erasure.gathering import Gathering, by_index
 from impl.node.erasure.holder import StripeTotals, shape, traced
 from impl.node.erasure.holders import Holders, copies_in, or_error
 from impl.node.erasure.homes import Homes
@@ -255,7 +255,7 @@ class Repairer:
         sources = await Gathering(self._holders, slot, stripe, copies).run(wanted)
         read_bytes = sum(len(each.content) for each in sources.values())
         self._totals.repair_read_bytes += read_bytes
-        shards = await asyncio.to_thread(shard.rebuilt, sources.values(), wanted)
+        shards = await asyncio.to_thread(shard.rebuilt, stripe, by_index(sources), wanted)
         self._tracer.emit(
             events.RebuildShards(
                 stripe=traced(slot, stripe), task=task, code=shape(stripe), sources=tuple(sources), indexes=wanted

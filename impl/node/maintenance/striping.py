@@ -187,13 +187,9 @@ class Striping(Job):
         self._start()
         return await self._holder.put(header.slot, header.shard, chunks, header.task, verified=False)
 
-    async def get(self, slot: int, name: str) -> tuple[str, bytes]:
-        """Return the seal of a local shard, which is the hex digest of its header, and its whole file.
-
-        Raises NeverWritten if this node has no intact copy.
-        """
-        file = await self._holder.get(slot, name)
-        return shard.seal_of(name, [file]), file
+    async def get(self, slot: int, name: str, span: range) -> shard.Piece:
+        """Return a verified byte range of a local shard. Raises NeverWritten if this node has no intact copy."""
+        return await self._holder.get(slot, name, span)
 
     async def serve(self, payload: bytes) -> bytes:
         """Execute another node's encoded `ShardCall`, and return the encoded response, or raise AmberioError."""

@@ -3,11 +3,16 @@
 Each node collects independently. It asks every replica for what it would report to a reader, and the replies decide
 (`impl/protocol/garbage.py`). A tombstone is kept for a minimum time, because clients may retry, and requests to an
 origin may arrive late. While a replica is down, the other replicas keep all tombstones of its slots.
+
+A backup of a replica that lacks the deletion would bring the object back, once the tombstone is gone. So a node notes
+the disks' watermarks when it first finds that all replicas have the tombstone, and makes them the needed watermarks
+before it collects (impl/node/startup/restored_epoch.py).
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import compress
 from typing import Final
 
 import msgspec
@@ -71,6 +76,8 @@ class TombstoneCollector(Job):
         self._may_forget = may_forget
         # when each tombstone was first seen, by this process's monotonic clock; a restart begins again
         self._seen_s: dict[str, tuple[Ballot, float]] = {}
+        self._replicated_at: dict[tuple[str, Ballot], Mapping[str, int]] = {}
+        """For each tombstone that all replicas are known to have, the watermarks from the time when that was found."""
         self.total = TombstoneTotals()
         self._fence = context.fence
         self._context = context
@@ -103,11 +110,16 @@ class TombstoneCollector(Job):
         """
         before, collected = self._seen_s, 0
         self._seen_s = {}
+        watched = {(path, accepted) for path, (accepted, _) in before.items()}
+        self._replicated_at = {each: marks for each, marks in self._replicated_at.items() if each in watched}
         after = ""
         while True:
             page = await self._store.queries.tombstones(after, self._advanced.scan_page_rows)
             rows = ((row.path, row.register) for row in page.intact)
             due = [(path, each.accepted) for path, each in rows if self._is_due(path, each, before)]
+            found = watched.intersection((row.path, row.register.accepted) for row in page.intact)
+            waiting = found.difference(due).difference(self._replicated_at)
+            await self._note_replicated(sorted(waiting))
             for first in range(0, len(due), self._advanced.job_concurrency):
                 batch = due[first : first + self._advanced.job_concurrency]
                 outcomes = await asyncio.gather(*(self._collect(path, accepted) for path, accepted in batch))
@@ -159,6 +171,22 @@ class TombstoneCollector(Job):
         lifetime_s = self._context.settings.shipping.request_lifetime_s if register.origin else 0.0
         return now_s - since_s >= max(self._grace_s, lifetime_s)
 
+    async def _note_replicated(self, tombstones: Sequence[tuple[str, Ballot]]) -> None:
+        """Note the current watermarks for each of these tombstones that all replicas have."""
+        shared = [each for each in tombstones if len(self._locate(each[0])[1].nodes) > 1]
+        for first in range(0, len(shared), self._advanced.job_concurrency):
+            batch = shared[first : first + self._advanced.job_concurrency]
+            outcomes = await asyncio.gather(*(self._is_replicated(*each) for each in batch))
+            self._replicated_at |= dict.fromkeys(compress(batch, outcomes), self._context.marks.all())
+            await self._clock.sleep(PAUSE_S)
+
+    async def _is_replicated(self, path: str, accepted: Ballot) -> bool:
+        try:
+            return await self._is_latest(path, accepted)
+        except AmberioError as error:
+            log.debug("not compared", path=path, reason=str(error))
+            return False
+
     async def _collect(self, path: str, accepted: Ballot) -> bool:
         try:
             register = await self._store.registers.read(path)
@@ -178,11 +206,17 @@ class TombstoneCollector(Job):
         if not self._context.is_epoch_final() or self._node_id not in group.nodes:
             return False
         epoch = self._fence.epoch
-        if (await self._store.registers.read(path)).accepted != accepted:
+        register = await self._store.registers.read(path)
+        if register.accepted != accepted:
             return False  # written since the scan: a newer tombstone has its own grace time
         request = Read(path, next(self._reads))
         states = await self._states(group, request)
-        if epoch != self._fence.epoch or not may_collect(accepted, group, states):
+        if not may_collect(accepted, group, states):
+            return False
+        if len(group.nodes) > 1 and not (register.head is not None and register.head.is_dropped):
+            marks = self._context.marks
+            await marks.require(self._replicated_at.get((path, accepted)) or marks.all())
+        if epoch != self._fence.epoch:
             return False
         if states[self._node_id].accepted != accepted:
             return False  # collected meanwhile; if it comes back, it needs a new read (HasReported of RegisterTrace)

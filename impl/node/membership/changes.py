@@ -93,10 +93,11 @@ class Changes:
         self._register = register
         self._calls = calls
 
-    async def change(self, asked: MembershipChange) -> ChangePlan:
+    async def change(self, asked: MembershipChange, *, may_grow: bool = True) -> ChangePlan:
         """Record the requested membership, and return an estimate of what will move in the background.
 
-        A dry run returns the estimate, and records nothing.
+        A dry run returns the estimate, and records nothing. `may_grow` is false if this node's file lists no other
+        node, so that it could not find the new members after losing its disks (impl/node/startup/bootstrap.py).
 
         Raises:
             InvalidArgument: A node is unknown, or a name or an address is not valid.
@@ -105,6 +106,12 @@ class Changes:
         """
         now = await self._register.read()
         wanted = _changed(now, asked, self._settings)
+        if not may_grow and (added := [node for node in wanted.present if node not in now.present]):
+            raise MembershipConflict(
+                f"first list {', '.join(added)} with `added: true` in initial_cluster.nodes of {self._node.node_id}'s "
+                f"file, and run `amberio cluster reload`; otherwise {self._node.node_id} would begin a new, empty "
+                "cluster if it lost its disks"
+            )
         usage = await self._calls.ask_all(self.nodes_up(), GetUsage(), int)
         if not asked.dry_run:
             wanted = await self._update(lambda latest: _changed(latest, asked, self._settings))

@@ -142,7 +142,7 @@ class Inventory:
 
     def _copy(self, path: str, register: Register) -> RowCopy:
         head = register.head
-        if head is None or not (versions := head.versions):
+        if head is None or not (versions := head.bodies):
             return RowCopy(register.accepted, True, 0, ())
         if path.startswith(UPLOAD_PARTS_START):
             slot = attribute(head.attributes, BODY_SLOT)

@@ -6,13 +6,14 @@ import msgspec
 
 from impl.base.model import SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, VOLUMES_START, object_of
 
-DataKind = Literal["objects", "shards", "origin", "uploads", "volumes", "system", "log", "keys"]
+DataKind = Literal["objects", "shards", "origin", "uploads", "volumes", "tables", "system", "log", "keys"]
 KINDS: Final[dict[DataKind, str]] = {
     "objects": "heads, and the inline and replicated bodies of all versions",
     "shards": "erasure-coded bodies",
     "origin": "copies in the origin, with evicted and imported bodies",
     "uploads": "unfinished multipart uploads, and their parts",
-    "volumes": "journals, maps and extents of volumes",
+    "volumes": "journals, maps and extents of volumes, and their references",
+    "tables": "references of tables and views to their files",
     "system": "buckets, identities, catalogs, shares and outboxes",
     "log": "logged buckets: the log, and its runs in the origin",
     "keys": "keys that decrypt objects and credentials, except those of SSE-C",

@@ -439,7 +439,7 @@ class Ledger:
             head = await self._requests.reader.head(path)
         except AmberioError:
             return True
-        return head is not None and bool(head.versions)
+        return head is not None and bool(head.bodies)
 
     async def _again(
         self, paths: list[str], newest: Mapping[str, RowCopy], nodes: Collection[str]
@@ -469,7 +469,7 @@ class Ledger:
         if head is None:
             return
         source = self._external.source(path, head)
-        for ref in (ref for version in head.versions for ref in version.parts if is_wanted(ref)):
+        for ref in (ref for body in head.bodies for ref in body.parts if is_wanted(ref)):
             with suppress(AmberioError):  # a part that is lost must not keep the others from being repaired
                 await self._requests.uploads.spread_again(*self._locate(path), ref, source)
                 await self._throttle.spend(ref.size_bytes)

@@ -287,7 +287,7 @@ class SlotTransfer:
             rounds = {path: self._coordinator.receive(path) for path in paths if path not in heads}
             chosen, failures = await outcomes(rounds)
         heads |= chosen
-        sizes = [sum(len(version.body or b"") for version in head.versions) if head else 0 for head in heads.values()]
+        sizes = [sum(len(version.body or b"") for version in head.bodies) if head else 0 for head in heads.values()]
         self._copied.update(heads)
         self._progress.paths += len(heads)
         self._progress.size_bytes += sum(sizes)

@@ -217,6 +217,10 @@ class Uploads:
                 some = partial(self._stripes.read, slot, ref, range(first, last), source)
                 return LentPart(self.read_budget, range(first, last), some, ref.size_bytes)
             whole = partial(self._part, slot, group, ref, source)
+            if self._node_id not in group.nodes:  # the origin would send the whole part
+                return LentPart(
+                    self.read_budget, range(first, last), partial(whole, span=range(first, last)), ref.size_bytes
+                )
             if not is_verified_here(ref):
                 return LentPart(self.read_budget, range(ref.size_bytes), whole)
 
@@ -318,14 +322,26 @@ class Uploads:
         return recoded
 
     async def _part(
-        self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, must_keep: bool = False
+        self,
+        slot: int,
+        group: ReplicaSet,
+        ref: PartRef,
+        source: Source | None,
+        must_keep: bool = False,
+        span: range | None = None,
     ) -> bytes:
         """Return the verified bytes of a part from the local disk, or else from another replica or `source`.
 
         A replica also stores a part that it has fetched. A failure to do so is ignored unless `must_keep` is true.
+        If `span` is given, only those bytes are returned, and a node that is no replica asks its peers only for them.
         Raises ChecksumMismatch if the part is lost, ObjectArchived if it needs a restore, and otherwise NoQuorum.
         """
         group = self._groups[slot]
+        span = span or range(ref.size_bytes)
+        is_ranged = len(span) < ref.size_bytes and self._node_id not in group.nodes
+        fetch = (
+            partial(self._fetch_range, slot, ref.digest, span) if is_ranged else partial(self._fetch, slot, ref.digest)
+        )
         reasons = []
         is_lost = True
         if self._node_id in group.nodes:
@@ -333,23 +349,25 @@ class Uploads:
                 part = await self._parts.get(slot, ref.digest)
                 if must_keep:  # it may be there, and its name not yet durable
                     await self._parts.put(slot, ref.digest, [part], verified=True)
-                return part
+                return part[span.start : span.stop]
             except AmberioError as error:
                 # missing, or corrupt (the store has counted it and quarantined it), or the disk fails: ask the others
                 is_lost = isinstance(error, NeverWritten | ChecksumMismatch)
                 reasons.append(f"{self._node_id}: {error}")
         others = self._prefer([node for node in group.nodes if node != self._node_id])
-        async with contextlib.aclosing(_hedged(others, partial(self._fetch, slot, ref.digest))) as responses:
+        async with contextlib.aclosing(_hedged(others, fetch)) as responses:
             async for node, response in responses:
                 if isinstance(response, AmberioError):
                     is_lost = is_lost and isinstance(response, NeverWritten | ChecksumMismatch)
                     reasons.append(f"{node}: {response}")
                     continue
+                if is_ranged:
+                    return response[0]
                 if must_keep:
                     await self._parts.put(slot, ref.digest, response, verified=True)
                 else:
                     await self._keep(slot, group, ref, response)
-                return b"".join(response)
+                return b"".join(response)[span.start : span.stop]
         if source is not None:
             try:
                 part = await source(ref)
@@ -357,7 +375,7 @@ class Uploads:
                     await self._parts.put(slot, ref.digest, [part], verified=True)
                 else:
                     await self._keep(slot, group, ref, [part])
-                return part
+                return part[span.start : span.stop]
             except ObjectArchived:
                 raise
             except OriginError as error:
@@ -373,6 +391,9 @@ class Uploads:
             self._peers.distrust(node, f"part {digest} does not match its digest")
             raise ChecksumMismatch(f"{node} sent wrong bytes for part {digest}")
         return chunks
+
+    async def _fetch_range(self, slot: int, digest: str, span: range, node: str) -> list[bytes]:
+        return [await self._peers.get_range(node, slot, digest, span, self._timing.part_s)]
 
     async def _keep(self, slot: int, group: ReplicaSet, ref: PartRef, chunks: list[bytes]) -> None:
         """Store a part here, too, if this node is a replica of it; a failure to do so does not matter."""

@@ -19,6 +19,8 @@ when. And a node can tell from its own registers alone which of its parts are ga
   as it is can do without the part. For any other, such as that of a new version, the part is brought back first.
   A replica that recovers a lost register leaves the part there. To find the origin, it would have to read the bucket's
   register, which may have no quorum until this very recovery has ended.
+- *A part belongs to a kept head* (impl/protocol/order.py): it is fetched if possible, but not required. The head may
+  have been shipped and evicted without its writer's knowledge.
 
 Of a part that is a stripe, the replica need not have any shard. It finds enough of them on their holders instead
 (impl/node/erasure/names.py).
@@ -81,7 +83,7 @@ def names_parts(path: str, head: Head | None) -> bool:
     """
     if head is None or path.startswith(UPLOAD_PARTS_START):
         return False
-    return bool(head.parts) or any(version.parts for version in head.older)
+    return head.names_parts
 
 
 class PartPinning:
@@ -161,7 +163,8 @@ class PartPinning:
     ) -> AsyncIterator[None]:
         named = {ref.digest: ref for version in head.versions for ref in replicated(version.parts)}
         slot, _ = self._locate(path)
-        self._parts.hold(slot, named)
+        kept = {ref.digest: ref for each in head.kept for ref in replicated(each.parts)}
+        self._parts.hold(slot, held := named | kept)
         try:
             own = await self._own(path)  # only now, as a part that is not held may be evicted at any time
             relied_on = _relied_on(own, head)
@@ -174,10 +177,13 @@ class PartPinning:
             if invalidated := _invalidated(own, head):
                 missing = await self._missing(slot, invalidated)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost=True)
+            if lacking := _kept_elsewhere(own, head):
+                with suppress(NotReady):
+                    await self._have(path, slot, await self._missing(slot, lacking), None, may_be_lost=True)
             yield
             self._on_accepted(path, head)
         finally:
-            self._parts.release(slot, named)
+            self._parts.release(slot, held)
 
     @asynccontextmanager
     async def _with_stripes(
@@ -188,6 +194,8 @@ class PartPinning:
             named = set(stripes_of(own))
             new = [ask for ask in asks if ask.stripe not in named]
             if new:
+                needed = {ref for version in head.versions for ref in version.parts}
+                may_be_lost = may_be_lost or not any(ask.stripe in needed for ask in new)  # only kept heads have them
                 new = await self._stripes.admit(new, self._source(path, head, own), may_be_lost=may_be_lost)
             async with parts:
                 for ask in new:
@@ -267,6 +275,15 @@ def _relied_on(own: Register, head: Head) -> set[str]:
     if may_be_evicted and not _keeps_body(own.head, head):
         return older
     return older | {ref.digest for ref in replicated(own.head.parts)}
+
+
+def _kept_elsewhere(own: Register, head: Head) -> list[PartRef]:
+    """Return the parts of the unshipped kept heads that this replica's own head does not name."""
+    if not head.kept:
+        return []
+    named = {ref for body in own.head.bodies for ref in body.parts} if own.head else set()
+    unshipped = (each for each in head.kept if each.generation > own.archived)
+    return [ref for each in unshipped for ref in replicated(each.parts) if ref not in named]
 
 
 def _invalidated(own: Register, head: Head) -> list[PartRef]:

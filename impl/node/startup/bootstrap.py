@@ -2,9 +2,10 @@
 
 *A disk with data* may have been rolled back to a backup that lacks recent promises and accepted heads. So a
 starting node asks all others for its disks' last known watermarks (impl/storage/watermarks.py). A rolled-back disk is
-quarantined, which leaves an empty disk. The node waits only briefly for nodes that do not answer: most starts are
-normal, and some node may be down. So a rolled-back disk goes undetected while all nodes that know a higher watermark
-are unreachable.
+quarantined, which leaves an empty disk. The node waits only briefly for nodes that do not answer, because a majority
+must be able to serve. So a snapshot that is rolled back in place goes undetected while all nodes that know a higher
+watermark are unreachable. No rule can do better: the running nodes are then in the same state as after a power cut at
+the moment of the snapshot. A copy can be told from its original, and is never trusted (opening.py).
 
 *An empty disk* gives no evidence. Its node is `Uninitialised`: it serves no requests, does not vote, and asks all
 others which of its disk generations they know. They know every disk generation in which it may have voted, as a link
@@ -13,9 +14,16 @@ records the disk generation before it carries any message (impl/cluster/disk_gen
 In a later disk generation, the slots that were lost are behind. If the node has other disks with data, the same
 responses show whether those were rolled back.
 
+A cluster that began with one node has no other member in its first configuration. Before it may grow, that node's file
+must therefore list an added node (`require_listed_peer`). On empty disks, the node waits for the listed nodes.
+
 Uninitialised nodes answer as well, so to create a cluster it is enough to start all its nodes. An operator who knows
 that a disk is new may say so instead (`start --init`). If a start is killed here, its decision is either durable or
 not. If not, the next start asks again; at worst, the number of a disk generation is skipped.
+
+The responses also carry the *cluster token*, the random part of the cluster's id. A node that has never served adopts
+the token of any peer. Only the *founder*, the member whose name sorts first, may draw one, if a majority has none. It
+records the token before it reports it, so a cluster never has two.
 """
 
 import asyncio
@@ -88,6 +96,20 @@ def begin_disk_generation(store: Store, topology: Topology, reported: Collection
     store.records.initialise(disk_generation, lost)
 
 
+def require_listed_peer(settings: Settings, membership: Membership, node_id: str) -> None:
+    """Raise ConfigError if the cluster has other members, but the node's configuration lists no other node."""
+    if len(settings.nodes) == 1 and (others := [node for node in membership.present if node != node_id]):
+        raise ConfigError(
+            f"the configuration of {node_id} lists no other node, so {node_id} would begin a new, empty cluster if it "
+            f"lost its disks; list {', '.join(others)} in its initial_cluster.nodes with `added: true`"
+        )
+
+
+def draw_cluster_token(random: Random) -> int:
+    """Return the random part of a new cluster's id: a positive number of 60 bits."""
+    return int(random.token()[:15], 16) or 1
+
+
 class Uninitialised:
     """A starting node that asks its peers whether its disks are new, lost or rolled back.
 
@@ -129,12 +151,18 @@ class Uninitialised:
         self._store = store
         self._has_served = store.records.has_served
         self._agreed = agreed
+        self._may_have_grown = not (store.records.disk_generation or membership.epoch)
+        self.cluster_token = identity.cluster_token
+        """The random part of the cluster's id, or None if neither this node's disks nor any response has it."""
         self._counters = endpoint.counters
         self._node_id = node_id
         self._groups = topology.groups
         self._others = topology.others
         self._clock = clock
         self._responses: dict[str, DiskGeneration] = {}
+        """The first response of each peer."""
+        self._latest: dict[str, DiskGeneration] = {}
+        self._is_closed = False
         self._presenting = Presenting()
         self._peers = Peers(endpoint, dialled_at)
         self._listener = PeerListener(endpoint, self._others, None, self._peers.dialled_by, has_served=self._has_served)
@@ -150,7 +178,10 @@ class Uninitialised:
 
     def rpc(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
         """Take over a connection on which another node wants a link (impl/cluster/listener.py)."""
-        self._listener.upgrade(request, transport, leftover)
+        if self._is_closed:  # Nothing would close the link, and the peer would never reach the serving node.
+            transport.close()
+        else:
+            self._listener.upgrade(request, transport, leftover)
 
     def open(self) -> None:
         """Start to connect to the other nodes in the background."""
@@ -159,16 +190,25 @@ class Uninitialised:
     @property
     def why(self) -> str:
         """A message that tells operators why the node does not serve yet, and which nodes it is waiting for."""
-        heard = self._responses if self.has_agreed_settings else self._agreeing
+        if unheard := self._unheard_added_nodes:
+            return (
+                f"{self._node_id} has empty disks, and waits for {', '.join(unheard)} to say whether the cluster "
+                f"exists; start them, or, if the cluster is new, stop {self._node_id} and run it once with --init"
+            )
+        heard = self._responses if self._are_settings_confirmed else self._agreeing
         silent = [node for node in self._others if node not in heard]
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.unreachable().items() if node in silent)
-        if self._store.records.is_initialised and not self.has_agreed_settings:
+        is_initialised = self._store.records.is_initialised
+        if (is_initialised or self._agreed.is_withdrawn) and not self._are_settings_confirmed:
             changed = ", ".join(self._agreed.changed) or "the agreed settings"
             return (
                 f"{self._node_id} waits for {', '.join(silent)} to start with the same values of {changed}; "
                 f"the log has any that differ, and docs/tutorial/cluster.md says how to change them ({faults})"
             )
-        if self._store.records.is_initialised:
+        if (is_initialised or self._may_decide) and not self._has_cluster_token:
+            waiting = f"{self._node_id} is new, and waits for {self._founder} to start and to choose the cluster's id"
+            return waiting + (f" ({faults})" if faults else "")
+        if is_initialised:
             return (
                 f"{self._node_id} asks the others whether its disks were rolled back, and waits briefly for "
                 f"{', '.join(silent)}"
@@ -185,17 +225,29 @@ class Uninitialised:
 
     @property
     def has_agreed_settings(self) -> bool:
-        """True if the cluster is known to have this node's values of the settings on which all nodes must agree.
+        """True if the cluster has this node's agreed settings, and the node knows or may draw the cluster's token."""
+        return self._are_settings_confirmed and self._has_cluster_token
 
-        A response from a peer is evidence, because a peer responds only if it has the same values.
-        """
+    @property
+    def _are_settings_confirmed(self) -> bool:
+        """A response from a peer is evidence, because a peer responds only if it has the same values."""
         return self._agreed.may_serve(self._others, self._agreeing, self._counters.refused["settings"] > 0)
 
     @property
     def _agreeing(self) -> Mapping[str, bool]:
-        if self._agreed.is_withdrawn:
-            return self._presenting.agreeing
-        return {node: response.is_serving for node, response in self._responses.items()}
+        together = self._presenting.agreeing
+        if self._agreed.is_withdrawn or together.keys() >= set(self._others):
+            return together
+        return {node: response.is_serving for node, response in self._latest.items() if not response.is_withdrawn}
+
+    @property
+    def _founder(self) -> str:
+        return min(self.epochs.current.serving)
+
+    @property
+    def _has_cluster_token(self) -> bool:
+        has_majority = 2 * (1 + sum(node in self._responses for node in self._others)) > 1 + len(self._others)
+        return self.cluster_token is not None or (self._node_id == self._founder and has_majority)
 
     async def agree_on_settings(self) -> None:
         """Ask the other nodes, without a time limit, until the cluster is known to have this node's agreed settings."""
@@ -252,6 +304,11 @@ class Uninitialised:
         reported = ((node, self._responses[node].restored_epoch) for node in self._others if node in self._responses)
         return {node: epoch for node, epoch in reported if epoch is not None}
 
+    @property
+    def reported_watermarks(self) -> Sequence[Mapping[str, int]]:
+        """The watermarks in the response of each member, which include those of its backup if it was restored."""
+        return [self._responses[node].watermarks for node in self._others if node in self._responses]
+
     async def reported_disk_generations(self) -> Collection[int]:
         """Return the latest disk generation of this node that each responding peer knows.
 
@@ -260,12 +317,23 @@ class Uninitialised:
         await self._ask_until(lambda: self._may_decide and self.has_agreed_settings)
         return [response.disk_generation for response in self._responses.values()]
 
+    @property
+    def _unheard_added_nodes(self) -> Sequence[str]:
+        """The configured nodes that have yet to respond, if only they could show that this node is not alone."""
+        if self._others or not self._may_have_grown:
+            return ()
+        return [node for node in self._addresses() if node not in self._responses]
+
     async def _ask_until(self, is_done: Callable[[], bool]) -> None:
         log_at_s = self._clock.monotonic_s() + RESPONSE_S  # a short wait is normal, and not worth a line
         warn_at_s = log_at_s + (0 if self._store.records.is_initialised else FIRST_START_S)
         while not is_done():
-            await asyncio.gather(*(self._ask(node, RESPONSE_S) for node in self._others if node not in self._responses))
-            if self._agreed.is_withdrawn and not self.has_agreed_settings:
+            # A peer that has responded may since have learned the token, or begun to serve.
+            is_settled = self.has_agreed_settings or (self._agreed.is_withdrawn and self._has_cluster_token)
+            asked = [node for node in self._others if node not in self._responses or not is_settled]
+            await asyncio.gather(*(self._ask(node, RESPONSE_S) for node in (*asked, *self._unheard_added_nodes)))
+            is_changing = self._agreed.is_withdrawn or any(each.is_withdrawn for each in self._latest.values())
+            if is_changing and not self._are_settings_confirmed:
                 await self._presenting.poll(self._peers, self._others, RESPONSE_S)
             if not is_done():
                 await self._clock.sleep(AGAIN_S)
@@ -277,11 +345,14 @@ class Uninitialised:
 
     async def close(self) -> None:
         """Close all connections to and from other nodes."""
+        self._is_closed = True
         self._listener.close(CLOSE_REASON)
         await self._peers.close(CLOSE_REASON)
 
     @property
     def _may_decide(self) -> bool:
+        if self._unheard_added_nodes:
+            return False
         if self.topology.epoch or not self.topology.is_serving:  # its replica sets may have been any
             return self.topology.is_serving and all(node in self._responses for node in self._others)
         # at least one, as a node that is alone in its replica sets has no other replicas that remember it
@@ -295,6 +366,10 @@ class Uninitialised:
 
     async def _ask(self, node: str, timeout_s: float) -> None:
         try:
-            self._responses[node] = await self._peers.ask_disk_generation(node, timeout_s)
+            response = self._latest[node] = await self._peers.ask_disk_generation(node, timeout_s)
         except PeerError as error:
             log.debug("no answer yet", peer=node, error=str(error))
+            return
+        self._responses.setdefault(node, response)
+        if self.cluster_token is None:
+            self.cluster_token = response.cluster_token

@@ -1,7 +1,7 @@
 """Opens the databases of a node as its disk table lists them, without those on disks that are missing or fail."""
 
 from collections.abc import Callable, Collection
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import reduce
 from pathlib import Path
 
@@ -10,9 +10,10 @@ import structlog
 from impl.base.environment import Disk
 from impl.base.errors import AmberioError, ConfigError, InternalError
 from impl.config.cluster import NodeSettings
-from impl.protocol.disks import DiskRecord, DiskTable, with_replacement
+from impl.protocol.disks import DiskRecord, DiskTable, may_start, with_replacement
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
 from impl.storage.engine import UnsupportedFormat
+from impl.storage.layout import DISKS_LOST
 from impl.storage.multidisk.databases import Databases
 from impl.storage.multidisk.directories import DataDirectory, Directories
 from impl.storage.multidisk.discovery import NO_MEMBER, FoundDisks, read_label
@@ -87,7 +88,7 @@ def open_by_table(
         undo: The stack to which the closing of each database is added.
 
     Raises:
-        ConfigError: No disk can be used, a directory holds foreign data, or a database has an unsupported format.
+        ConfigError: Too few disks can be used, a directory holds foreign data, or a database has an unsupported format.
         DiskFull: There is no space to update the table or a database.
     """
     directories.complete()
@@ -135,7 +136,8 @@ def _open(
 def _admit_empty(directories: Directories, databases: Databases, options: StoreOptions) -> None:
     """Let empty directories replace the disks in whose places they are, if what those held can be rebuilt.
 
-    Otherwise they count as missing: they may be mount points whose disks will be back.
+    Otherwise they count as missing: they may be mount points whose disks will be back. Raises ConfigError if too few
+    disks are left.
     """
     table = directories.table
     empty = [at for at in directories.serving.values() if not at.sequence and _is_empty(at, table, databases, options)]
@@ -143,12 +145,34 @@ def _admit_empty(directories: Directories, databases: Databases, options: StoreO
     if empty and options.is_only_copy() and not _survives(table, gone):
         for directory in empty:
             directories.fail(directory, "is empty, and the other disks cannot restore what it held; mount the disk")
-    elif empty:
+        empty = []
+    _require_enough(directories)
+    if empty:
 
         def replaced(edited: DiskTable, at: DataDirectory) -> DiskTable:
             return with_replacement(edited, at.number, str(at.path.absolute()), table.disk(at.number).generation + 1)
 
         directories.change(lambda before: reduce(replaced, empty, before))
+
+
+def _require_enough(directories: Directories) -> None:
+    """Raise ConfigError if the node may have run on the missing disks alone, unless they are declared lost.
+
+    The declaration is a file, which is deleted so that it cannot cover a later loss.
+    """
+    serving = directories.serving
+    for directory in serving.values() if directories.table.copies > 1 else ():
+        with suppress(OSError):
+            if directory.disk.size_bytes(directory.path / DISKS_LOST) is not None:
+                directory.disk.remove_all(directory.path / DISKS_LOST)
+                directory.disk.keep_names(directory.path)
+                directories.are_missing_lost = True
+    if serving and not (directories.are_missing_lost or may_start(directories.table, serving)):
+        missing = "; ".join(f"{each.path}: {each.failure}" for each in directories.by_number.values() if each.failure)
+        raise ConfigError(
+            f"at least half of the disks are missing, and may have newer data ({missing}); mount them, or, if they are "
+            f"lost for good, create the file {next(iter(serving.values())).path / DISKS_LOST}"
+        )
 
 
 def _survives(table: DiskTable, gone: Collection[int]) -> bool:

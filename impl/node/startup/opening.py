@@ -17,12 +17,25 @@ from impl.cluster.registry.embedded import Cluster
 from impl.config.agreed import agreed_values
 from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
+from impl.host.birth_stamp import BIRTH_STAMP
 from impl.node.context import NodeContext
 from impl.node.environment import NodeEnvironment
 from impl.node.rounds import Rounds
-from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
+from impl.node.startup.bootstrap import (
+    Uninitialised,
+    begin_disk_generation,
+    begin_first_disk_generation,
+    draw_cluster_token,
+    require_listed_peer,
+)
 from impl.node.startup.disks import directories_of, may_do_without, open_by_table, table_of
-from impl.node.startup.restored_epoch import record_epoch, recorded_epoch, require_same_epoch
+from impl.node.startup.restored_epoch import (
+    RestoredCopy,
+    record_copy,
+    recorded_copy,
+    require_all_deletions,
+    require_same_epoch,
+)
 from impl.node.startup.settings_record import SettingsRecord
 from impl.node.topology import MembershipRecord
 from impl.protocol.upgrade import OLDEST
@@ -46,9 +59,9 @@ COMPARE_S: Final = 1.0
 The nodes that it needs for a quorum respond sooner, or it could not serve anyway.
 """
 RESTORED_S: Final = 10.0
-"""The time for which a node waits for all other nodes at its first start after `--restored`, to compare their backups.
+"""The time for which a node waits for all other nodes if it starts on a copy, or for the first time after `--restored`.
 
-A node that comes up later makes the comparison itself.
+After `--restored`, the nodes compare their backups. A node that comes up later makes the comparison itself.
 """
 
 log = structlog.get_logger(__name__)
@@ -68,6 +81,8 @@ class _Startup:
     receive: Receive = nullcontext
     versions: list[int] = field(default_factory=lambda: [OLDEST])
     """The cluster versions that this start has found; the highest counts."""
+    tokens: list[int | None] = field(default_factory=list)
+    """The cluster tokens that this start has found, with None where it found none; the last counts."""
 
     @property
     def me(self) -> NodeSettings:
@@ -132,6 +147,7 @@ async def open_node(
     with ExitStack() as undo:
         locks = _lock(start)
         undo.callback(locks.close)
+        require_listed_peer(settings, start.record.epochs.current, node_id)
         for directory in start.directories.serving.values():
             directory.reserve.use()
             undo.callback(directory.reserve.keep)
@@ -141,6 +157,7 @@ async def open_node(
         ):
             raise ConfigError(reason)
         start.agreed.confirm()
+        _stamp_as_originals(start)
         tracer = _open_trace(start, store)
         undo.callback(tracer.abandon)
         store.start(asyncio.get_running_loop(), tracer)
@@ -255,21 +272,23 @@ def _may_lack_records(start: _Startup, store: Store) -> bool:
 
 
 async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
-    """Return the numbers of this node's disks whose watermarks are below those that other nodes last saw."""
+    """Return the numbers of this node's disks that other nodes show to be outdated. Raises ConfigError."""
     node_id = start.node_id
     if start.record.epochs.current.serving == (node_id,):
         if not store.records.has_served:
             start.versions.append(start.settings.initial_cluster_version)
-        return ()
+        start.tokens.append(store.records.cluster_token)
+        return _with_copies(start, store, ())
     uninitialised = _uninitialised(start, store)
     try:
         uninitialised.open()
         is_restored = _is_just_restored(store)
-        has_compared = await uninitialised.has_compared(QUICK_COMPARE_S, needs_all=is_restored)
+        needs_all = is_restored or bool(_copies(start, store))
+        has_compared = await uninitialised.has_compared(QUICK_COMPARE_S, needs_all=needs_all)
         if not has_compared or not uninitialised.has_agreed_settings:
             # other nodes may be starting too, and have the same question
             async with start.receive(uninitialised):
-                await uninitialised.has_compared(RESTORED_S if is_restored else COMPARE_S, needs_all=is_restored)
+                await uninitialised.has_compared(RESTORED_S if needs_all else COMPARE_S, needs_all=needs_all)
                 await uninitialised.agree_on_settings()
         if uninitialised.not_restored:
             others = ", ".join(uninitialised.not_restored)
@@ -277,12 +296,44 @@ async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
                 f"{node_id} was started with --restored, but not {others}: restore all nodes; "
                 f"or empty the disks of {node_id}, and it recovers from the other nodes"
             )
-        if is_restored and (epoch := _restored_epoch(start, store)) is not None:
-            require_same_epoch(node_id, epoch, uninitialised.restored_epochs, start.disks)
+        if is_restored and (copy := _restored_copy(start, store)):
+            require_same_epoch(node_id, copy.epoch, uninitialised.restored_epochs, start.disks)
+            require_all_deletions([copy.watermarks, *uninitialised.reported_watermarks], start.disks)
         start.versions.append(uninitialised.cluster_version)
-        return uninitialised.rolled_back_disks
+        start.tokens.append(uninitialised.cluster_token)
+        return _with_copies(start, store, uninitialised.rolled_back_disks)
     finally:
         await uninitialised.close()
+
+
+def _copies(start: _Startup, store: Store) -> dict[int, Path]:
+    """Return the directories of the disks with data that are copies (impl/host/birth_stamp.py), by disk number."""
+    used = {disk.number for disk in store.disks.all if disk.disk_generation}
+    serving = start.directories.serving
+    return {number: at.path for number, at in serving.items() if number in used and start.environment.is_copy(at.path)}
+
+
+def _with_copies(start: _Startup, store: Store, rolled_back: Collection[int]) -> Collection[int]:
+    """Return the numbers of the disks to quarantine: those in `rolled_back`, and with them all disks that are copies.
+
+    No watermark can show that a copy is current, because the last writes before a crash may not have raised one that
+    another node has kept. Nor may the node discard a copy on suspicion, because the other replicas may be copies too.
+    So the operator must decide, unless the node is alone.
+
+    Raises:
+        ConfigError: A disk is a copy, and nothing shows that the node was rolled back.
+    """
+    copies, node_id = _copies(start, store), start.node_id
+    if rolled_back:
+        return {*rolled_back, *copies}
+    if copies and (len(start.settings.nodes) > 1 or start.record.epochs.current.serving != (node_id,)):
+        stamps = " and ".join(str(directory / BIRTH_STAMP) for directory in copies.values())
+        raise ConfigError(
+            f"{node_id} has a copy of its data directory, which may lack acknowledged writes; if all nodes were "
+            f"restored, run `start --restored` on each; if the copy was made after {node_id} last ran, remove "
+            f"{stamps}; otherwise move the copy aside, and {node_id} recovers from the other replicas"
+        )
+    return ()
 
 
 def _quarantine_disks(start: _Startup, store: Store, old: Collection[int]) -> None:
@@ -327,6 +378,7 @@ async def _bootstrap(start: _Startup, store: Store) -> Collection[int]:
     if start.environment.is_new:
         begin_first_disk_generation(store, start.node_id)
         start.versions.append(start.settings.initial_cluster_version)
+        start.tokens.append(0)
         return ()
     uninitialised = _uninitialised(start, store)
     async with start.receive(uninitialised):
@@ -334,9 +386,9 @@ async def _bootstrap(start: _Startup, store: Store) -> Collection[int]:
             uninitialised.open()
             disk_generations = await uninitialised.reported_disk_generations()
             start.versions.append(uninitialised.cluster_version)
-            old = {disk.number for disk in store.disks.all if disk.disk_generation}.intersection(
-                uninitialised.rolled_back_disks
-            )
+            start.tokens.append(uninitialised.cluster_token)
+            used = {disk.number for disk in store.disks.all if disk.disk_generation}
+            old = _with_copies(start, store, used.intersection(uninitialised.rolled_back_disks))
             if not old:
                 begin_disk_generation(store, uninitialised.topology, disk_generations)
             return old
@@ -345,12 +397,32 @@ async def _bootstrap(start: _Startup, store: Store) -> Collection[int]:
 
 
 def _identity(start: _Startup, store: Store, incarnation: int) -> NodeIdentity:
-    epoch = _restored_epoch(start, store)
-    return NodeIdentity(start.node_id, incarnation, start.cluster.cluster_id, agreed_values(start.settings), epoch)
+    copy = _restored_copy(start, store)
+    return NodeIdentity(
+        start.node_id,
+        incarnation,
+        start.cluster.cluster_id,
+        agreed_values(start.settings),
+        copy.epoch if copy else None,
+        store.records.cluster_token,
+        is_withdrawn=start.agreed.is_withdrawn,
+        restored_watermarks=copy.watermarks if copy else {},
+    )
 
 
-def _restored_epoch(start: _Startup, store: Store) -> int | None:
-    return recorded_epoch(start.disks) if store.records.is_restored else None
+def _stamp_as_originals(start: _Startup) -> None:
+    """Record that the node's data directories are current, so that only later copies of them count as copies.
+
+    The cache of a copy is deleted, because the origins may have changed since it was made. Raises ConfigError.
+    """
+    if any(map(start.environment.is_copy, start.disks)):
+        _delete_caches(start)
+    for directory in start.disks:
+        start.environment.stamp_birth(directory)
+
+
+def _restored_copy(start: _Startup, store: Store) -> RestoredCopy | None:
+    return recorded_copy(start.disks) if store.records.is_restored else None
 
 
 def _is_just_restored(store: Store) -> bool:
@@ -361,6 +433,7 @@ def _is_just_restored(store: Store) -> bool:
 
 def _uninitialised(start: _Startup, store: Store) -> Uninitialised:
     environment = start.environment
+    start.agreed.present()
     uninitialised = Uninitialised(
         _identity(start, store, 0),
         start.record.epochs.current,
@@ -422,8 +495,10 @@ def accept_copies(
         if not store.records.is_initialised or not start.directories.is_whole:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was restored there; start it without --restored")
         _delete_caches(start)
-        record_epoch(start.disks, start.record.epochs.current.epoch)
+        if not _is_just_restored(store):  # An earlier call has reset the watermarks.
+            record_copy(start.disks, node_id, start.record.epochs.current.epoch, store.watermarks)
         store.records.record_restore(store.records.disk_generation + 1)
+        _stamp_as_originals(start)
 
 
 def accept_settings(settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment) -> None:
@@ -439,8 +514,9 @@ def accept_settings(settings: Settings, cluster: Cluster, node_id: str, environm
 def _open_trace(start: _Startup, store: Store) -> Tracer:
     """Complete the last incarnation's trace, then open the one for this incarnation. Raises ConfigError."""
     settings, node_id, environment = start.settings, start.node_id, start.environment
+    token = draw_cluster_token(environment.random) if start.tokens[-1] is None else start.tokens[-1]
     if not settings.trace.enabled:
-        store.records.begin(max(start.versions))
+        store.records.begin(max(start.versions), cluster_token=token)
         return NoTrace()
     directory = settings.trace.directory
     assert directory is not None  # the configuration refuses tracing without one
@@ -460,7 +536,7 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
         traced = _move_earlier_traces(directory, node_id)
         _discard_broken_trace(directory, node_id, store)
     traced.update(segment.incarnation for segment in segments_of(directory, node_id))
-    store.records.begin(max(start.versions), traced)
+    store.records.begin(max(start.versions), traced, token)
     tracer = FileTrace(
         directory,
         node_id,

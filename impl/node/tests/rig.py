@@ -7,6 +7,7 @@ import msgspec
 
 from impl.base.environment import RealClock, RealRandom
 from impl.base.model import ReplicaSet
+from impl.cluster.clocks import Clocks
 from impl.cluster.handshake import NodeIdentity
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.node.context import Fence, LoadMeter, NodeContext
@@ -41,7 +42,7 @@ def context_of(advanced: AdvancedSettings = ADVANCED_DEFAULTS, **parts: Any) -> 
         "fence": Fence(),
         "is_replica": lambda slot: True,
         "load": LoadMeter(RealClock()),
-        "liveness": SimpleNamespace(by_preference=tuple),
+        "liveness": SimpleNamespace(by_preference=tuple, clocks=Clocks(parts.get("clock") or RealClock(), ())),
         "free_space": SimpleNamespace(full=()),
     }
     return cast(NodeContext, SimpleNamespace(**defaults | parts))

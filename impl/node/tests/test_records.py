@@ -65,11 +65,13 @@ def write_back(
 ) -> WriteBackScheduler:
     """Return a `WriteBackScheduler` for n1. If `doubles` is None, the test must not let it contact the origin."""
     given: Any = others
+    shipper = doubles or Mock(spec=["barriers"])
+    shipper.barriers = Mock(is_waiting=lambda path: False, has_no_place=lambda path, register: False)
     records = OriginRecords(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
     return WriteBackScheduler(
         context_of(advanced, topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
         Mock(find=AsyncMock(), latest=lambda path: None),
-        doubles,
+        shipper,
         doubles,
         records,
         is_in_lane=lambda path: True,

@@ -4,15 +4,17 @@ import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from impl.base.environment import RealClock
-from impl.base.errors import DiskFull, NeverWritten, NoQuorum, PeerError
+from impl.base.errors import ChecksumMismatch, DiskFull, NeverWritten, NoQuorum, PeerError
 from impl.base.model import Code, PartRef, ReplicaSet
 from impl.bodies import shard
-from impl.bodies.shard import Shard
+from impl.bodies.shard import Piece, Shard
 from impl.cluster.endpoint import Epochs
 from impl.cluster.liveness import Liveness
 from impl.cluster.wire import Sender
@@ -52,6 +54,7 @@ class Cluster(Holders):
         self.hanging: set[str] = set()
         self.lists_only: set[str] = set()
         self.fetched: list[Shard] = []
+        self.fetched_bytes = 0
         self.garbage: set[PartRef] = set()
         self.totals = StripeTotals()
         self.own = cast(
@@ -75,13 +78,14 @@ class Cluster(Holders):
         self.shards[node, one.name] = one
         return ""
 
-    async def get(self, copy: Copy, slot: int, stripe: PartRef) -> Shard:
+    async def get(self, copy: Copy, slot: int, stripe: PartRef, span: range) -> Piece:
         if copy[0] in self.hanging:
             await asyncio.Event().wait()
         if (found := self.shards.get((copy[0], shard.name_of(stripe, copy[1])))) is None:
             raise NeverWritten(copy[0])
         self.fetched.append(found)
-        return found
+        self.fetched_bytes += len(span)
+        return Piece(found.digests, bytes(found.content[span.start : span.stop]))
 
     async def ask(self, node: str, call: ShardCall, result: Any, locally: object = None) -> Any:
         own = [one for (at, _), one in self.shards.items() if at == node]
@@ -138,6 +142,41 @@ def test_a_read_does_not_wait_for_a_holder_that_hangs_and_asks_for_one_more(monk
     stripe, cluster.hanging = cluster.holding(body), {cluster.at[1]}
     assert asyncio.run(asyncio.wait_for(cluster.stripes.read(0, stripe, range(200)), 20)) == body
     assert [one.number for one in cluster.fetched] == [0, 2, 3, 4]
+
+
+@pytest.mark.parametrize("span", [range(7, 9), range(45, 55), range(49, 151), range(200)])
+def test_a_read_fetches_only_its_own_bytes(span: range) -> None:
+    cluster, body = Cluster(RS), bytes(range(200))
+    assert asyncio.run(cluster.stripes.read(0, cluster.holding(body), span)) == bytes(span)
+    assert cluster.fetched_bytes == len(span)
+
+
+@given(
+    st.sampled_from([RS, LRC, Code(1, 0, 2, "")]),
+    st.sets(st.integers(0, 201), min_size=2, max_size=2),
+    st.dictionaries(st.integers(0, 9), st.sampled_from(["lost", "hanging", "moved"]), max_size=2),
+)
+def test_any_range_is_read_whatever_happens_to_two_shards(code: Code, ends: set[int], faults: dict[int, str]) -> None:
+    cluster, span = Cluster(code), range(*sorted(ends))
+    stripe = cluster.holding(bytes(range(201)))
+    for index, node in enumerate(cluster.at):
+        name = shard.name_of(stripe, index)
+        if faults.get(index) == "hanging":
+            cluster.hanging.add(node)
+        elif faults.get(index) == "moved":
+            cluster.shards[cluster.at[index - 1], name] = cluster.shards.pop((node, name))
+        elif faults.get(index) == "lost":
+            del cluster.shards[node, name]
+    with patch.object(gathering, "HEDGE_S", 0.001):
+        assert asyncio.run(asyncio.wait_for(cluster.stripes.read(0, stripe, span), 20)) == bytes(span)
+
+
+def test_ranges_of_different_writes_are_not_combined() -> None:
+    cluster = Cluster(RS)
+    stripe = cluster.holding(b"a" * 200)
+    cluster.shards[cluster.at[1], shard.name_of(stripe, 1)] = shard.split(stripe, [b"b" * 200])[1]
+    with pytest.raises(ChecksumMismatch, match="different writes"):
+        asyncio.run(cluster.stripes.read(0, stripe, range(45, 55)))
 
 
 def test_a_stripe_is_not_called_lost_while_a_node_has_not_answered() -> None:

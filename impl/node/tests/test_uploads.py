@@ -55,25 +55,36 @@ class Others:
 
     def __init__(self, **responses: bytes | AmberioError) -> None:
         self._responses = responses
+        self.sent_bytes = 0
 
     async def get_part(self, node: str, slot: int, digest: str, timeout_s: float) -> list[bytes]:
+        return [await self.get_range(node, slot, digest, range(len(PART)), timeout_s)]
+
+    async def get_range(self, node: str, slot: int, digest: str, span: range, timeout_s: float) -> bytes:
         response = self._responses[node]
         if isinstance(response, AmberioError):
             raise response
-        return [response]
+        self.sent_bytes += len(span)
+        return response[span.start : span.stop]
 
     def distrust(self, node: str, reason: str) -> None: ...
 
 
-def read(parts: Parts, others: Others, group: ReplicaSet = GROUP) -> bytes:
+def read(parts: Parts, others: Others, group: ReplicaSet = GROUP, span: range = range(len(PART))) -> bytes:
     uploads = Uploads(
         context_of(parts=parts, peers=others, topology=seen_by("n1", group)), Mock(), object_bytes_max=1 << 30
     )
 
     async def whole() -> bytes:
-        return b"".join([bytes(piece) async for piece in uploads.read(0, group, HEAD, 0, len(PART))])
+        return b"".join([bytes(piece) async for piece in uploads.read(0, group, HEAD, span.start, span.stop)])
 
     return asyncio.run(whole())
+
+
+def test_a_node_that_is_no_replica_fetches_only_its_range_from_a_replica_that_has_the_part() -> None:
+    others = Others(n2=MISSING, n3=PART)
+    assert read(Parts(MISSING), others, ReplicaSet(("n2", "n3"), 2), range(2, 5)) == PART[2:5]
+    assert others.sent_bytes == 3
 
 
 def test_a_part_that_is_missing_here_is_fetched_and_kept() -> None:

@@ -96,7 +96,7 @@ class Flusher:
         chosen = head if head.index else await self._release(path, ())  # others must know that flushes may arrive
         if chosen is None or chosen.index is None:
             return chosen
-        due = chosen.index.pending if everything else versions.due(chosen, self._advanced.head_versions_max)
+        due = versions.flushable(chosen) if everything else versions.due(chosen, self._advanced.head_versions_max)
         due, concurrency = due[: self._advanced.job_page_rows], self._advanced.job_concurrency
         errors: list[BaseException | None] = []
         for first in range(0, len(due), concurrency):

@@ -4,8 +4,14 @@ A site is one cluster's disks; `amberio recover` makes a new site of the same li
 writes only under a lease, which is a recent read of the fence. So an idle node sends nothing. Nobody waits before
 claiming a released fence, so a lease serves further writes only for as long as its bucket uses the origin.
 
-A write-back needs no lease to be acknowledged. To keep a replaced site from acknowledging writes that it can never
-ship, a node *inspects* the fence after its start, and records on its disks whether the fence has refused it.
+Every write of a client first passes `OriginFence.admit`, in any mode. Write-back must go on in an outage, and a write
+that is never shipped must not claim the fence. So an admission rests on an *inspection*, a read that writes nothing:
+
+- A write is admitted if a read that began less than a lease before the write has allowed this site. A recovery waits
+  for longer than that, so the replaced site admits no write that arrives after its successor has opened.
+- Otherwise the write waits for such a read. All waiting writes share one.
+- If the origin is unreachable, writes are admitted until it answers any request. A slow origin is not unreachable.
+- A node that the fence has refused admits nothing, and records that on its disks.
 """
 
 import asyncio
@@ -37,7 +43,7 @@ from impl.origin.bucket.fence_trace import FenceTrace
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.retries import InDoubt
 from impl.origin.client.exchange import in_exchange
-from impl.origin.client.link import KEY_CODES, SILENT_AFTER_S
+from impl.origin.client.link import KEY_CODES, PROBE_EVERY_S, OriginLink
 from impl.origin.definition import SITE_START
 from impl.protocol import site_events as events
 from impl.storage.records import NodeRecords
@@ -52,12 +58,16 @@ WAIT_LEASES: Final = 1.5
 The extra half allows for different clock rates, and lets the last requests of the former owner arrive.
 """
 ATTEMPTS_MAX: Final = 8
+INSPECTIONS_MAX: Final = 2
+"""The number of reads for which a write waits. The first may have begun too long before the write."""
 CHECK_S: Final = 1.0
 FOLDERS_MAX: Final = 8
 REMEMBERED: Final = (
     "the origin belonged to another site when this node last read its fence; send clients there, or run "
     "`amberio recover` if that site is lost"
 )
+REPLACED: Final = "`amberio recover` has given the origin to another site"
+"""The beginning of a refusal by a successor, which has replaced the whole site and not only one origin's owner."""
 PERMISSIONS: Final = (
     "the origin's key needs s3:GetObject on the fence and s3:ListBucket on the bucket, without which S3 answers 403 "
     "for a fence that does not exist yet"
@@ -114,22 +124,29 @@ async def read_fence(origin_bucket: OriginBucket, prefix: str) -> tuple[FenceRec
         raise OriginCorrupted(f"{prefix}{FENCE_KEY} is damaged ({error}); {remedy}") from None
 
 
+async def read_owner(origin_bucket: OriginBucket, prefix: str) -> SiteIdentity | None:
+    """Return the site that holds the fence below a prefix, or None if no site does.
+
+    A fence that the cluster's key may not read counts as absent. Raises OriginError if the read fails otherwise.
+    """
+    try:
+        found, _ = await read_fence(origin_bucket, prefix)
+    except OriginRefused as error:
+        if error.reply.status not in (401, 403):
+            raise
+        return None
+    return found.owner if found is not None and found.state != "released" else None
+
+
 async def find_owner(origin_bucket: OriginBucket, prefix: str) -> tuple[str, SiteIdentity] | None:
     """Return the nearest prefix, at or above `prefix`, whose fence a site holds, together with that site.
 
-    Returns None if there is no such fence. A fence that the cluster's key may not read counts as absent. Raises
-    OriginError if a read fails for another reason.
+    Returns None if there is no such fence. Raises the errors of `read_owner`.
     """
     ends = [0, *(at + 1 for at, character in enumerate(prefix) if character == "/")]
     for each in (prefix[:end] for end in reversed(ends[-FOLDERS_MAX:])):
-        try:
-            found, _ = await read_fence(origin_bucket, each)
-        except OriginRefused as error:
-            if error.reply.status not in (401, 403):
-                raise
-        else:
-            if found is not None and found.state != "released":
-                return each, found.owner
+        if owner := await read_owner(origin_bucket, each):
+            return each, owner
     return None
 
 
@@ -153,7 +170,7 @@ def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -
 
 
 class Inspection(NamedTuple):
-    """The means by which a node reads a fence after its start, to find out whether its site has been replaced.
+    """The means by which a node reads a fence to find out whether its site has been replaced.
 
     The result is kept on disk: the counter named `key` in `records` is 1 while the fence refuses the site.
     """
@@ -161,11 +178,31 @@ class Inspection(NamedTuple):
     records: NodeRecords
     key: str
     timeout_s: Callable[[], float]
-    """Returns how long the origin may take to respond, except to the first read, which gets SILENT_AFTER_S."""
+    """Returns how long the origin may take to respond before it counts as unreachable."""
+    link: OriginLink
     may_begin: Callable[[], bool]
     """Returns False while a recovered site must leave its origins alone. It serves no clients then."""
     disk: str
     """Identifies the node, its disk generation and the origin in traces. It omits `key`, so that a wrong key shows."""
+    on_successor: Callable[[], Awaitable[None]]
+    """Is awaited after each read that shows a successor of this site. It may raise AmberioError."""
+
+
+class Instant(NamedTuple):
+    """A time on both clocks. The monotonic one is not enough, because it stands still while a machine is suspended."""
+
+    monotonic_s: float = -math.inf
+    wall_ms: float = -math.inf
+
+    @staticmethod
+    def now(clock: Clock) -> "Instant":
+        return Instant(clock.monotonic_s(), clock.now_ms())
+
+    def plus(self, duration_s: float) -> "Instant":
+        return Instant(self.monotonic_s + duration_s, self.wall_ms + 1000 * duration_s)
+
+    def is_before(self, other: "Instant") -> bool:
+        return self.monotonic_s < other.monotonic_s and self.wall_ms < other.wall_ms
 
 
 class OriginFence:
@@ -215,53 +252,69 @@ class OriginFence:
         self.is_recovered = is_recovered
         self._may_claim = may_claim
         self._is_in_use = is_in_use
-        self._until_s = self._until_ms = -math.inf
+        self._lease_until = self._admits_until = Instant()
         self._renewal: asyncio.Task[None] | None = None
         self.refusal = ""
         self._inspection = inspection
         self._inspecting: asyncio.Task[None] | None = None
-        self._is_unreachable = False
+        self._answers_at_outage: int | None = None
+        """The value of `OriginLink.answers` when the last read found the origin unreachable, or None if it did not."""
         self._is_cleared = False
         """Whether the disks are known to record no refusal."""
         self.is_unchecked = identify is not None
         """Whether this node has yet to read the fence since its start."""
         self.read_failure = ""
-        """The reason why a reachable origin's fence cannot be read, or "". No write is acknowledged meanwhile."""
+        """The reason why a reachable origin's fence cannot be read, or "". Writes then get no new admission."""
+        self.is_taking = False
+        """Whether the last renewal has found the fence on its way from a former site to this one."""
 
-    @property
-    def may_inspect(self) -> bool:
-        """Whether `inspect` may read the fence now. A recovered site must first restore its registers."""
-        return self._inspection is not None and self._inspection.may_begin()
+    def inspect(self, *, is_routine: bool = False) -> None:
+        """Read the fence in the background, unless the last read has succeeded and has allowed this site.
 
-    def inspect(self) -> asyncio.Task[None] | None:
-        """Read the fence in the background if this node has not read it yet, or if it has refused this site.
-
-        Returns the task that reads the fence, or None if no read is needed or allowed.
+        If `is_routine` is true, such a read counts only for as long as it admits writes.
         """
-        inspection = self._inspection
-        if not (self._identify and inspection and inspection.may_begin() and (self.is_unchecked or self.refusal)):
-            return None
-        if self._inspecting is None or self._inspecting.done():
-            self._inspecting = asyncio.ensure_future(self._inspect(self._identify, inspection))
-            self._inspecting.add_done_callback(lambda task: task.cancelled() or task.exception())
-        return self._inspecting
+        is_in_doubt = self.is_unchecked or self.refusal or self.read_failure or self._answers_at_outage is not None
+        is_in_doubt = is_in_doubt or (is_routine and not self._now().is_before(self._admits_until))
+        if self._identify and self._inspection and self._inspection.may_begin() and is_in_doubt:
+            self._begin_inspection(self._identify, self._inspection)
 
-    async def await_inspection(self) -> None:
-        """Return once the fence has been read since the start, or has proved unreachable. Call this before a write.
+    async def admit(self) -> None:
+        """Wait until a client's write may be accepted, by the rules at the head of this module (spec: AdmitWrite).
 
-        Raises OriginThrottled if this site's own identity cannot be read, which is no outage of the origin.
-        Raises OriginUnusable if the origin refuses the read or the fence is damaged, which are no outages either.
+        Raises:
+            Fenced: The origin belongs to another site, or has been detached.
+            OriginUnusable: The origin refuses the read of the fence, or the fence is damaged.
+            OriginThrottled: The origin answers, but not that read. Or this site's own identity cannot be read.
+            OriginError: A recovered site has yet to take the fence, and cannot write it.
         """
-        if not self.is_unchecked or self._is_unreachable or self.refusal or (task := self.inspect()) is None:
+        if not (self._identify and self._inspection and self._inspection.may_begin()):
             return
-        try:
-            await asyncio.shield(task)
-        except OriginThrottled:  # the task may have begun before the cluster had a quorum
-            if task := self.inspect():
-                await asyncio.shield(task)
-        if self.read_failure and not self.refusal:
-            raise OriginUnusable("the origin's fence cannot be read; nothing was written; try again")
-        self._is_unreachable = self.is_unchecked
+        await self._await_verdict(self._identify, self._inspection)
+        if self._answers_at_outage is None and not self.refusal:
+            await self.guard(is_write=False)  # a recovered site waits until the former site admits nothing
+        await self.check(renews=False)
+        self.trace.step(events.AdmitWrite)
+
+    async def allowed_until(self) -> Instant | None:
+        """Read the fence if half of the last read's lease is over, and return the end of the lease.
+
+        No successor of this site opens before that time. The result is None if the fence refuses the site or cannot be
+        read, or if the origin is known to be unreachable. Raises AmberioError if the origin throttles the read.
+        """
+        arrived, identify, inspection = self._now(), self._identify, self._inspection
+        if not (identify and inspection and inspection.may_begin()):
+            return None
+        needed = arrived.plus(self._lease_s / 2)
+        for _ in range(INSPECTIONS_MAX):
+            if needed.is_before(self._admits_until) or self.refusal:
+                break
+            if self._answers_at_outage == inspection.link.answers:
+                return None
+            await asyncio.shield(self._begin_inspection(identify, inspection))
+            if self.read_failure or self._answers_at_outage is not None:
+                return None
+            needed = arrived
+        return self._admits_until if arrived.is_before(self._admits_until) else None
 
     async def hold(self) -> None:
         """Wait until this node has a lease to write, claiming or taking over the origin first if necessary.
@@ -304,11 +357,11 @@ class OriginFence:
         """
         if is_write:
             if self._identify and self._is_in_use and not await self._is_in_use():
-                self._until_s = min(self._until_s, self._clock.monotonic_s())
+                self._lease_until = min(self._lease_until, self._now())
             needed_s = self.trace.now_s()
             await self.hold()
             self.trace.use_lease(events.SendWrite, needed_s)
-        elif self.is_recovered and self._until_s == -math.inf:
+        elif self.is_recovered and self._lease_until == Instant():
             with suppress(Fenced):
                 await self.hold()
 
@@ -329,71 +382,123 @@ class OriginFence:
         for task in filter(None, (self._renewal, self._inspecting)):
             task.cancel()
 
-    def _is_fresh(self) -> bool:
-        """Return whether the last renewal is still valid, by both the monotonic clock and the wall clock.
+    def _now(self) -> Instant:
+        return Instant.now(self._clock)
 
-        The monotonic clock alone is not enough, because it stands still while a machine is suspended.
-        """
-        return self._clock.monotonic_s() < self._until_s and self._clock.now_ms() < self._until_ms
+    def _is_fresh(self) -> bool:
+        return self._now().is_before(self._lease_until)
 
     async def _renew(self, identify: Callable[[], Awaitable[SiteIdentity]]) -> None:
         """Read the fence, and either begin a lease or take one step towards it."""
         site = await identify()
-        began_s, began_ms = self._clock.monotonic_s(), self._clock.now_ms()
+        began = self._now()
         exchange, asked_s = self.trace.new_exchange(), self.trace.now_s()
         found, etag = await self._read(exchange)
         self.trace.read(exchange, asked_s, site, found, etag)
+        self.is_taking = False
         is_ours = found is not None and (found.owner, found.state) == (site, "held")
         if not is_ours and (new := next_record(found, FenceRecord(site, "held", self._lease_s), self._may_claim)):
+            self.is_taking = found is not None and found.state != "released"
             if found is not None and found.state == "taking" and new.state == "held":
                 await self._clock.sleep(WAIT_LEASES * found.lease_s)
             with suppress(OriginChanged, InDoubt):  # the next read shows who has won
                 await self._write(new, etag)
             return
         assert found is not None
-        self._until_s, self._until_ms = began_s + found.lease_s, began_ms + 1000 * found.lease_s
-        await self._note("" if is_ours else self._reason(found, site))
+        self._lease_until = began.plus(found.lease_s)
+        await self._note("" if is_ours else self._reason(found, site), self._lease_until)
+
+    async def _await_verdict(self, identify: Callable[[], Awaitable[SiteIdentity]], inspection: Inspection) -> None:
+        """Return once a recent read has allowed or refused this site, or the origin has proved unreachable."""
+        arrived = self._now()
+        if self.refusal or self._answers_at_outage == inspection.link.answers:
+            return
+        if arrived.is_before(self._admits_until):
+            if not arrived.plus(self._lease_s / 2).is_before(self._admits_until):
+                self._begin_inspection(identify, inspection)  # so that the writes of a busy node never wait
+            return
+        reason = "the origin's fence takes too long to read"
+        for _ in range(INSPECTIONS_MAX):
+            try:
+                await asyncio.shield(self._begin_inspection(identify, inspection))
+            except OriginThrottled as error:
+                reason = str(error)
+                continue
+            if self.refusal or self._answers_at_outage is not None or arrived.is_before(self._admits_until):
+                return
+            if self.read_failure:
+                raise OriginUnusable("the origin's fence cannot be read; nothing was written; try again")
+        raise OriginThrottled(f"{reason}; nothing was written; try again")
+
+    def _begin_inspection(
+        self, identify: Callable[[], Awaitable[SiteIdentity]], inspection: Inspection
+    ) -> asyncio.Task[None]:
+        if self._inspecting is None or self._inspecting.done():
+            self._inspecting = asyncio.create_task(self._inspect(identify, inspection))
+            self._inspecting.add_done_callback(lambda task: task.cancelled() or task.exception())
+        return self._inspecting
 
     async def _inspect(self, identify: Callable[[], Awaitable[SiteIdentity]], inspection: Inspection) -> None:
-        if await inspection.records.counter(inspection.key) and self.is_unchecked:
+        if self.is_unchecked and await inspection.records.counter(inspection.key) and self.is_unchecked:
             self._set_refusal(REMEMBERED)
-        began_s, until_s = self._clock.monotonic_s(), self._until_s
-        exchange, site = self.trace.new_exchange(), None
-        # Writes wait for the first result, so a slow origin gets its full time only in later attempts.
-        is_first = self.is_unchecked and not (self._is_unreachable or self.refusal or self.read_failure)
+        began, lease_until, answers = self._now(), self._lease_until, inspection.link.answers
+        exchange, asked_s, site = self.trace.new_exchange(), self.trace.now_s(), None
         try:
-            async with asyncio.timeout(SILENT_AFTER_S if is_first else inspection.timeout_s()):
-                found, etag = await self._read(exchange)
+            async with asyncio.timeout(inspection.timeout_s()):
+                found, etag = await self._read_patiently(exchange, inspection.link)
         except (OriginError, TimeoutError) as error:
-            self._note_failure(error, self._clock.monotonic_s() - began_s)
+            self._note_failure(error, answers if answers == inspection.link.answers else None)
             return
+        self._answers_at_outage = None
         try:
             refusal = "" if found is None else self._refusal_by(found, site := await identify())
         except Fenced as error:
             refusal = str(error)
-        if self._until_s == until_s:  # otherwise a renewal has read the fence meanwhile
+        if self._lease_until != lease_until:  # a renewal has read the fence meanwhile
+            return
+        until = began.plus(found.lease_s if found else self._lease_s)
+        may_renew = self._renewal is not None and self._renewal.done() and not (self.is_unchecked or self.refusal)
+        if may_renew and found is not None and (found.owner, found.state) == (site, "held"):
+            self.trace.read(exchange, asked_s, found.owner, found, etag)
+            self._lease_until = until  # the shipment of the write then needs no read of its own
+        else:
             self.trace.inspect(exchange, site, found, etag)
             if self.refusal and not refusal:
-                self._until_s = min(until_s, began_s)  # only a renewal may turn a refusal into a lease
-            await self._note(refusal)
+                self._lease_until = min(lease_until, began)  # only a renewal may turn a refusal into a lease
+        await self._note(refusal, until)
 
-    def _note_failure(self, error: OriginError | TimeoutError, waited_s: float) -> None:
-        """Record whether a failed read of the fence was an outage, in which write-back may go on."""
-        has_responded = isinstance(error, OriginCorrupted | NewerFormat) or (
+    async def _read_patiently(self, exchange: str, link: OriginLink) -> tuple[FenceRecord, str] | tuple[None, None]:
+        """Read the fence, and outwait a circuit that is open only because the origin's responses are late."""
+        while True:
+            try:
+                return await self._read(exchange)
+            except OriginUnavailable:
+                if link.breaker.has_failed or not link.breaker.is_open:
+                    raise
+            await self._clock.sleep(PROBE_EVERY_S)
+
+    def _note_failure(self, error: OriginError | TimeoutError, answers: int | None) -> None:
+        """Record whether a failed inspection has shown an outage, in which write-back may go on.
+
+        `answers` is `OriginLink.answers`, or None if the origin has answered other requests during the inspection.
+        Raises OriginThrottled if the failure is neither an outage nor a refusal.
+        """
+        self._answers_at_outage = None
+        if isinstance(error, OriginCorrupted | NewerFormat) or (
             isinstance(error, OriginRefused) and error.reply.status
-        )
-        if has_responded and self.is_unchecked:
+        ):
             is_denied = isinstance(error, OriginRefused) and error.reply.status == 403
             is_rejected = isinstance(error, OriginRefused) and error.reply.code in KEY_CODES
             reason = f"{error}; {REJECTED if is_rejected else PERMISSIONS}" if is_denied else str(error)
             if not self.read_failure:
                 log.warning("writes are refused until the origin's fence can be read", reason=reason)
-            self.read_failure, self._is_unreachable = f"the fence cannot be read: {reason}", False
-        else:
-            self.read_failure = ""
-            self.trace.step(events.MissFence)
-            # After a quick failure, the first write can afford another attempt.
-            self._is_unreachable |= isinstance(error, TimeoutError) or waited_s > SILENT_AFTER_S
+            self.read_failure = f"the fence cannot be read: {reason}"
+            return
+        self.read_failure = ""
+        if answers is None or (isinstance(error, OriginThrottled) and error.reply.status):
+            raise OriginThrottled("the origin is too busy to show its fence")
+        self._answers_at_outage = answers
+        self.trace.step(events.MissFence)
 
     def _refusal_by(self, found: FenceRecord, site: SiteIdentity) -> str:
         may_hold = next_record(found, FenceRecord(site, "held", self._lease_s), self._may_claim)
@@ -404,15 +509,18 @@ class OriginFence:
             log.error("this site is fenced", reason=refusal)
         self.refusal = refusal
 
-    async def _note(self, refusal: str) -> None:
-        """Apply the result of a read of the fence at once, and then record on the disks whether it was a refusal."""
+    async def _note(self, refusal: str, until: Instant) -> None:
+        """Apply a read's result, which is valid until `until`, and then record on the disks whether it is a refusal."""
         self._set_refusal(refusal)
-        self.read_failure = ""
+        self._admits_until = Instant() if refusal else max(self._admits_until, until)
+        self.read_failure, self._answers_at_outage = "", None
         self.is_unchecked, is_refused = False, bool(refusal)
         if (inspection := self._inspection) is None or (self._is_cleared and not is_refused):
             return
         is_recorded = self._is_cleared = False
         try:
+            if refusal.startswith(REPLACED):
+                await inspection.on_successor()
             if await inspection.records.counter(inspection.key) != is_refused:
                 await inspection.records.set_counter(inspection.key, int(is_refused))
             is_recorded, self._is_cleared = True, not is_refused
@@ -437,10 +545,7 @@ class OriginFence:
 
     def _reason(self, found: FenceRecord, site: SiteIdentity) -> str:
         if found.owner.lineage == site.lineage and found.owner != site and not site.replaces(found.owner):
-            return (
-                f"`amberio recover` has given the origin to another site (epoch {found.owner.epoch}); send clients "
-                "there, and shut this one down"
-            )
+            return f"{REPLACED} (epoch {found.owner.epoch}); send clients there, and shut this one down"
         if found.state == "released":
             return "the origin was detached; detach it with --objects abandon, and attach it again"
         return (

@@ -193,7 +193,7 @@ async def _described(origin_bucket: OriginBucket, key: str, about: OriginObject)
 
 async def _text_from(origin_bucket: OriginBucket, key: str, about: OriginObject, start: int) -> str:
     fetched = await origin_bucket.get(key, start, about.size_bytes, if_match=about.etag)
-    return b"".join([chunk async for chunk in fetched.chunks]).decode(errors="replace")
+    return b"".join([chunk async for chunk in fetched.chunks]).decode(errors="backslashreplace")
 
 
 def _sizes_and_etag(head: Head) -> str:
@@ -359,7 +359,7 @@ def _label(metadata: dict[str, str], content_type: str, attributes: dict[str, st
                 check_headers({**headers, name: value})
                 headers[name] = value
             except InvalidArgument:
-                _add(metadata, kept_as, quote(value, safe=" ", errors="replace").strip())
+                _add(metadata, kept_as, quote(value, safe=" ", errors="backslashreplace").strip())
     for name, value in attributes.items():
         if name.startswith(USER) and name.removeprefix(USER) not in OURS and name != UNPACKING:
             _add(metadata, name.removeprefix(USER), _encoded(value))
@@ -501,7 +501,7 @@ def encoded_word(value: str) -> str:
     try:
         content = value.encode("latin-1")
     except UnicodeEncodeError:
-        content = value.encode(errors="replace")
+        content = value.encode(errors="backslashreplace")
     try:
         content.decode()
         charset = "UTF-8"

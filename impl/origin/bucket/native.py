@@ -2,28 +2,22 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
 from impl.base.errors import NotAtOrigin, OriginRefused
 from impl.protocol.retention import ObjectLock
 
-T = TypeVar("T")
 Probe = Callable[[], Awaitable[object]]
 """A function that sends a request which the origin refuses only if it refuses all, as with an expired key."""
 
 
 class NativeFeatures(msgspec.Struct, frozen=True):
-    """The versioning and object lock settings of an origin's bucket, as far as the credentials can read them.
-
-    `keeps_old` is true if the bucket has versioning, and is known to have no lifecycle rule for noncurrent versions
-    below the origin's prefix.
-    """
+    """The versioning and object lock settings of an origin's bucket, as far as the credentials can read them."""
 
     has_versioning: bool = False
     has_lock: bool = False
-    keeps_old: bool = False
 
 
 NO_FEATURES: Final = NativeFeatures()
@@ -45,10 +39,6 @@ class NativeRequests(Protocol):
 
     async def get_lock_configuration(self) -> bool: ...
 
-    async def get_noncurrent_rules(self) -> list[str]:
-        """Return the prefixes of the enabled lifecycle rules that expire or transition noncurrent versions."""
-        ...
-
     async def list_versions(self, prefix: str) -> list[NativeVersion]:
         """Return the versions and delete markers below a prefix."""
         ...
@@ -66,17 +56,15 @@ class NativeRequests(Protocol):
         ...
 
 
-async def read_features(native: NativeRequests | None, prefix: str, probe: Probe) -> NativeFeatures:
-    """Return whether an origin has versioning and object lock, and whether it keeps old versions below a prefix.
+async def read_features(native: NativeRequests | None, probe: Probe) -> NativeFeatures:
+    """Return whether an origin has versioning and object lock.
 
     A feature counts as absent if the credentials may not read its setting, or if `native` is None. `probe` tells such a
     denial from an origin that refuses all requests. Raises OriginError in the latter case, and in an outage.
     """
-    if native is None or not await _setting(native.get_versioning, probe, absent=False, unknown=False):
+    if native is None or not await _is_enabled(native.get_versioning, probe):
         return NO_FEATURES
-    has_lock = await _setting(native.get_lock_configuration, probe, absent=False, unknown=False)
-    ruled = await _setting(native.get_noncurrent_rules, probe, absent=[], unknown=[""])
-    return NativeFeatures(True, has_lock, not any(each.startswith(prefix) or prefix.startswith(each) for each in ruled))
+    return NativeFeatures(True, await _is_enabled(native.get_lock_configuration, probe))
 
 
 def binding(lock: ObjectLock, now_ms: int) -> ObjectLock:
@@ -100,22 +88,18 @@ def extended(theirs: ObjectLock, ours: ObjectLock) -> ObjectLock | None:
     return ObjectLock(mode, max(theirs.until_ms, ours.until_ms))
 
 
-async def _setting(read: Callable[[], Awaitable[T]], probe: Probe, *, absent: T, unknown: T) -> T:
-    """Read a setting of the bucket. Return `absent` if it is not set, and `unknown` if it may not be read.
+async def _is_enabled(read: Callable[[], Awaitable[bool]], probe: Probe) -> bool:
+    """Read a setting of the bucket. Return False if it is not set, or may not be read.
 
     A refusal counts only once `probe` has shown that other requests work, because a version that is shipped without its
     lock stays unlocked.
     """
-    with suppress(OriginRefused):
-        return await _or_absent(read, absent)
-    await probe()
-    with suppress(OriginRefused):  # it needs a permission of its own, and some stores do not have it
-        return await _or_absent(read, absent)
-    return unknown
-
-
-async def _or_absent(read: Callable[[], Awaitable[T]], absent: T) -> T:
     try:
         return await read()
     except NotAtOrigin:
-        return absent
+        return False
+    except OriginRefused:
+        await probe()
+    with suppress(NotAtOrigin, OriginRefused):  # it needs a permission of its own, and some stores do not have it
+        return await read()
+    return False

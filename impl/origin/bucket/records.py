@@ -4,12 +4,12 @@ Below the reserved prefix, with KEY a hash of the object's path, and ID such tha
 listed first:
 
     versions/ATTACHMENT/KEY/ID        a version's record
-    bodies/ATTACHMENT/KEY/ID/NAME     its body as stored, unless that is in the record or linked; it never changes
+    bodies/ATTACHMENT/KEY/ID/NAME     its body as stored, unless that is in the record; it never changes
     displaced/ATTACHMENT/KEY/ID/...   what another cluster had left in the place of a record
     deleted/ATTACHMENT/KEY/ID         a deletion note: the origin that the bucket moves from has a stale record
     deleted/ATTACHMENT/KEY/object     the same for the ordinary object
     labels/KEY/WRITE                  the record of an ordinary object whose metadata cannot describe it
-    linked                            exists once a record relies on a native version for its body
+    linked                            exists while a record of a release before 1.5 may rely on a native version
 
 A record is the body if that is small, a newline, a `Record` as JSON, a newline, and the SHA-256 of all that in hex.
 """
@@ -43,6 +43,7 @@ Folder = Literal["versions", "bodies", "displaced", "deleted"]
 FORMAT: Final = 2
 DEFAULT_ATTACHMENT: Final = "default"
 LABELS: Final = RESERVED + "labels/"
+LINKED: Final = RESERVED + "linked"
 RECORD_BYTES_MAX: Final = 4 * 1024 * 1024
 LOCAL: Final = frozenset((ORIGIN_ETAG, ORIGIN_PARTS, ORIGIN_SHA256, FOREIGN, versions.ENTRY, ":copied-from"))
 """The attributes that mean nothing to another site. The last occurs only in heads of releases before 1.1."""
@@ -72,7 +73,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     link: str = ""
     """The origin's own version id of the ordinary object that begins with this version's body, or "".
 
-    If there is a link, the origin has no other copy of a large body.
+    Only releases before 1.5 made links. The linked version is read if a large body has no separate object.
     """
     signature: str = ""
     """The signature of this record, if the version needs one (signatures.py)."""

@@ -374,9 +374,6 @@ class _Native:
     async def get_lock_configuration(self) -> bool:
         return await self._ask("get_settings", self._bucket.get_lock_configuration)
 
-    async def get_noncurrent_rules(self) -> list[str]:
-        return await self._ask("get_settings", self._bucket.get_noncurrent_rules)
-
     async def list_versions(self, prefix: str) -> list[NativeVersion]:
         return await self._ask("list_versions", partial(self._bucket.list_versions, prefix))
 

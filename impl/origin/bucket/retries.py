@@ -9,6 +9,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from contextvars import ContextVar
 from copy import copy
 from dataclasses import dataclass
 from typing import Final, TypeVar
@@ -31,6 +32,8 @@ from impl.origin.client.link import OriginLink
 WRITES: Final = frozenset({"put_object", "delete_object", "complete_upload"})
 """The requests with effects that others can see."""
 READ_STARTS: Final = ("get_", "head_", "list_")
+ON_ABANDONED: Final[ContextVar[Callable[[], None]]] = ContextVar("on_abandoned", default=lambda: None)
+"""The function to call when an attempt of one of the WRITES ends without a response, and so may still take effect."""
 
 T = TypeVar("T")
 
@@ -175,6 +178,10 @@ class RetriedRequests:
         try:
             with WithoutTracebacks():
                 return await self._once(operation, request)
+        except (OriginOutcomeUnknown, asyncio.CancelledError):
+            if operation in WRITES:
+                ON_ABANDONED.get()()
+            raise
         finally:
             self._limit.release()
 

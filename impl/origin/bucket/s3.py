@@ -17,11 +17,11 @@ from typing import Any, Final, NoReturn
 from urllib.parse import parse_qsl, quote, unquote_plus
 
 import structlog
-from botocore.awsrequest import HeadersDict
 from botocore.loaders import Loader
 from botocore.model import ServiceModel
-from botocore.parsers import ResponseParserError, create_parser
+from botocore.parsers import ResponseParserError, RestXMLParser
 from botocore.serialize import create_serializer
+from botocore.utils import parse_timestamp
 from msgspec.structs import replace
 
 from impl.base.errors import (
@@ -95,6 +95,7 @@ _UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": 
 
 _UNDECODABLE: Final = (ResponseParserError, ValueError, LookupError, OverflowError, RuntimeError, TypeError)
 """The errors of botocore's parser. It takes a repeated element for a list, even where it needs a number."""
+_HTTP_DATE: Final = re.compile(r"[A-Z][a-z]{2}, [0-9]{2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{8} GMT")
 _LISTS: Final = frozenset({"Versions", "DeleteMarkers", "TagSet"})
 
 Response = Mapping[str, Any]
@@ -261,13 +262,6 @@ class S3Bucket:
     async def get_lock_configuration(self) -> bool:
         found: Response = (await self._call("get_object_lock_configuration", {})).get("ObjectLockConfiguration", {})
         return found.get("ObjectLockEnabled") == "Enabled"
-
-    async def get_noncurrent_rules(self) -> list[str]:
-        return [
-            rule.get("Prefix") or rule.get("Filter", {}).get("And", rule.get("Filter", {})).get("Prefix", "")
-            for rule in (await self._call("get_bucket_lifecycle_configuration", {})).get("Rules", ())
-            if rule.get("Status") == "Enabled" and any(name.startswith("Noncurrent") for name in rule)
-        ]
 
     async def list_versions(self, prefix: str) -> list[NativeVersion]:
         versions: list[NativeVersion] = []
@@ -503,13 +497,27 @@ def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
 def _decode(model: Any, headers: Mapping[str, str], body: bytes) -> Response:
     if body:
         parse(body)  # botocore's own parser has no limits, and expands entities.
-    parsable = HeadersDict({name: value for name, value in headers.items() if name != "expires"})  # it may be no date
-    raw = {"status_code": 200, "headers": parsable, "body": body}
-    decoded = create_parser("rest-xml").parse(raw, model.output_shape)
+    names = _header_names(model)
+    parsable = {names.get(name, name): value for name, value in headers.items() if name != "expires"}  # maybe no date
+    decoded = RestXMLParser(_time_in).parse({"status_code": 200, "headers": parsable, "body": body}, model.output_shape)
     for name in ("Versions", "DeleteMarkers") if decoded.get("EncodingType") == "url" else ():
         for entry in decoded.get(name, ()):
             entry["Key"] = unquote_plus(entry["Key"])
     return {**decoded, "ExpiresString": headers.get("expires")}
+
+
+@cache
+def _header_names(model: Any) -> dict[str, str]:
+    """Return botocore's spelling of each header of an operation's response, by its name in lower case."""
+    members = model.output_shape.members if model.output_shape else {}
+    names = (shape.serialization.get("name", member) for member, shape in members.items())
+    return {name.lower(): name for name in names}
+
+
+def _time_in(text: str) -> datetime:
+    """Parse a date. HTTP dates bypass botocore's general parser, which is ten times slower for them."""
+    moment: datetime = parsedate_to_datetime(text) if _HTTP_DATE.fullmatch(text) else parse_timestamp(text)
+    return moment
 
 
 def _unless_directory(about: OriginObject) -> OriginObject:

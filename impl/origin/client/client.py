@@ -146,6 +146,8 @@ class OriginClient:
                 self.link.last_allowed = self.origin, request.key
             if response.status < 300 and request.creates_etag:
                 self.link.note_writes(None)
+                if request.key and request.operation != PROBE:
+                    self.link.last_written = self.origin, request.key
             elif response.status in DENIALS and request.creates_etag and self.origin.is_shared:
                 self.link.is_write_denied = True
             return await receive(request, response, is_streamed=is_streamed)

@@ -15,6 +15,7 @@ from botocore.exceptions import BotoCoreError, ProfileNotFound
 from botocore.utils import get_environ_proxies
 from yarl import URL
 
+from impl.config.secret_values import without_logins
 from impl.origin.client.credentials import MachineCredentials
 from impl.origin.client.endpoints import Variant
 from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
@@ -189,6 +190,11 @@ def _proxy_for(endpoint: URL) -> str | None:
 
 
 def _translated(error: Exception) -> TransportError:
-    return TransportError(
-        str(error).replace(" ssl:default", "") or "it did not answer in time", was_sent=not isinstance(error, _UNSENT)
-    )
+    """Return the error without any secret: aiohttp quotes a proxy's password, and responses that may echo a token."""
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        text = f"the proxy answers with status {error.status}"
+    elif isinstance(error, aiohttp.ClientResponseError):
+        text = "its response is not valid HTTP"
+    else:
+        text = without_logins(str(error)).replace(" ssl:default", "") or "it did not answer in time"
+    return TransportError(text, was_sent=not isinstance(error, _UNSENT))

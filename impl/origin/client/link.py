@@ -117,6 +117,8 @@ class Breaker:
         self._probes: dict[asyncio.Task[None], float] = {}
         """The probes that wait for a response, with the monotonic times at which they began."""
         self._next_probe_s = -math.inf
+        self.has_failed = False
+        """Whether a request has failed or timed out since the last response. If not, the origin may just be slow."""
 
     @property
     def is_open(self) -> bool:
@@ -163,7 +165,7 @@ class Breaker:
             self._slowest_s = max(self._clock.monotonic_s() - sent_s, SLOWEST_DECAY * self._slowest_s)
         except asyncio.CancelledError:
             if self.is_open:  # A reader that gives up must not close the circuit.
-                self.unanswered(sent_s)
+                self._count_failure(sent_s)
             raise
         finally:
             self._reads -= 1
@@ -171,9 +173,14 @@ class Breaker:
     def answered(self) -> None:
         """Record that a response has arrived."""
         self._silent_since_s, self._failures = self._clock.monotonic_s(), 0
+        self.has_failed = False
 
     def unanswered(self, sent_s: float) -> None:
         """Record that a request, which was sent at this monotonic time, has failed without a response."""
+        self.has_failed = True
+        self._count_failure(sent_s)
+
+    def _count_failure(self, sent_s: float) -> None:
         self._begin_silence(sent_s)
         self._failed_s, self._failures = self._clock.monotonic_s(), self._failures + 1
 
@@ -209,12 +216,16 @@ class OriginLink(Collector):
         """The number of requests by their operation and their `Classification`, or "abandoned"."""
         self.times = defaultdict[str, Distribution](metrics.ORIGIN_SECONDS.series)
         self.retries = self.in_flight = self.waiting = self.corrupted = self.uploads_left = 0
+        self.answers = 0
+        """The number of requests that the origin has executed, or has answered with the state of an object."""
         self.outage: str | None = None
         self.write_failure: str | None = None
         self.is_write_denied = False
         """Whether a shared origin has denied a write, and has taken none since."""
         self.last_allowed: tuple[Origin, str] | None = None
         """The origin and the key of the object that was last read or written, which a probe may therefore read."""
+        self.last_written: tuple[Origin, str] | None = None
+        """The origin and the key of the object that was last written, beside which a probe may therefore write."""
         self.events = Counter[str]()
         """The number of the origin's event notifications by their outcome."""
         self.queue_trouble: str | None = None
@@ -285,6 +296,7 @@ class OriginLink(Collector):
         self._report()
 
     def _note_answer(self) -> None:
+        self.answers += 1
         self.outage = self._refusal = self._denial = None
         self._report()
 

@@ -69,19 +69,19 @@ async def region_of(client: OriginClient) -> str:
     return region if may_have_region(client.location, region) else client.location.region
 
 
-async def write_denial(client: OriginClient) -> OriginError | None:
+async def write_denial(client: OriginClient, key: str = PROBE_KEY) -> OriginError | None:
     """Send a write whose condition never holds. Return the error if the origin denies it, and otherwise None.
 
     Raises OriginUnavailable or OriginThrottled if the response shows neither.
     """
     try:
-        await client.send(OriginRequest("PUT", PROBE_KEY, headers={"if-match": _OTHER_ETAG}, operation=PROBE))
+        await client.send(OriginRequest("PUT", key, headers={"if-match": _OTHER_ETAG}, operation=PROBE))
     except OriginThrottled:
         raise
     except NegativeResponse as error:
         return error if error.reply.status in DENIALS else None
     with suppress(OriginError):  # The origin has ignored the condition.
-        await client.send(OriginRequest("DELETE", PROBE_KEY, operation=PROBE))
+        await client.send(OriginRequest("DELETE", key, operation=PROBE))
     return None
 
 

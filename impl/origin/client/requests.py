@@ -8,12 +8,13 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from html import unescape
 from typing import Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
 import msgspec
 
 from impl.base.errors import InvalidArgument, OriginUnavailable
+from impl.base.text_limits import split_url
 from impl.base.untrusted_xml import parse_xml
 from impl.origin.client.endpoints import STANDARD, Variant, bucket_url
 from impl.origin.client.exchange import EXCHANGE, HEADER
@@ -84,7 +85,7 @@ def signed(
     url = bucket_url(location, variant) + ("/" if request.key is None else "/" + quote(location.prefix + request.key))
     if request.query:
         url += "?" + "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
-    headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: "UNSIGNED-PAYLOAD", **request.headers}
+    headers = {"host": split_url(url).netloc, PAYLOAD_HASH: "UNSIGNED-PAYLOAD", **request.headers}
     headers |= required_headers(request, location)
     if request.method == "PUT" and request.creates_etag and not _CHECKSUMS.isdisjoint(headers):
         headers.pop("content-md5", None)  # Some stores refuse a body with two digests.
@@ -130,7 +131,7 @@ def check_host(location: Location) -> None:
     """Raise InvalidArgument unless the URL of a location's bucket has a valid host name or IP address."""
     url = bucket_url(location)
     with suppress(ValueError):
-        if ".[" not in url and (urlsplit(url).hostname or "").encode("idna"):
+        if ".[" not in url and (split_url(url).hostname or "").encode("idna"):
             return
     raise InvalidArgument(f"{url} has no valid host; check the endpoint, or use the addressing `path`")
 
@@ -168,7 +169,7 @@ def root_of(document: bytes) -> str:
 def text_of(name: str, document: bytes) -> str:
     """Return the text of the first XML element with this name, or "". The document may be truncated or invalid."""
     found = re.search(f"<{name}>([^<]{{1,2000}})</".encode(), document)
-    return unescape(found[1].decode(errors="replace")) if found else ""
+    return unescape(found[1].decode(errors="backslashreplace")) if found else ""
 
 
 def _authorization(method: str, url: str, headers: Mapping[str, str], key: AccessKey, service: str, region: str) -> str:

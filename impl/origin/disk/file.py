@@ -20,6 +20,7 @@ below a pin is held at the latest when it would be evicted. An absence is merged
 that requests for missing keys take none of the pin's space. Every other loss below a pin is recorded in a `ChangeLog`.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from enum import IntEnum
@@ -261,7 +262,7 @@ class CacheFile:
             batch = f"with batch(origin, key, version, start, position, size, checksum, value) as (values {marks})"
             self._execute(f"{batch} insert into items {items} from batch where true {_OR_UPDATE}", bindings)
             self._execute(f"{batch} replace into contents {contents}", bindings)
-        self._has_unsynced_hold = bool(self._queues)
+            self._has_unsynced_hold = bool(self._queues)
 
     def delete_entry(self, name: Name, keys: KeyRange) -> None:
         """Delete the entry for these keys."""
@@ -310,6 +311,25 @@ class CacheFile:
         if content := self.read(name, stop).get(name, b""):
             self._delete(_NAMED, *name)
         return content
+
+    def rename(self, name: Name, to: Name, stop: int) -> bool:
+        """Make the extent at `name` the newest one, with the bytes from `to` up to `stop`. Its file is not touched.
+
+        Return False, and change nothing, if the extent is missing or damaged, or if any of those bytes are cached.
+        """
+        query = f"select id, checksum, value from items join contents using(id) where {_NAMED} and length = ?5"
+        item, checksum, value = self._value(query, *name, stop - to.start) or (0, None, b"")
+        if checksum != _checksum(name, value) or [*self._gaps(to, stop)] != [range(to.start, stop)]:
+            return False
+        self._position += 1
+        renamed = "origin = ?, key = ?, version = ?, start = ?, position = ?, size = file_size + ?"
+        with self._connection:
+            self._execute(
+                f"update items set {renamed} where id = ?", (*to, self._position, _size_bytes(to, value), item)
+            )
+            self._execute("update contents set checksum = ? where id = ?", (_checksum(to, value), item))
+        self._measure()
+        return True
 
     def change(
         self, values: Mapping[Name, bytes], hit_bytes: Mapping[Name, int], limit_bytes: int, reserved_bytes: int = 0
@@ -377,34 +397,37 @@ class CacheFile:
         self.sync_removals()
         self._measure()
 
-    def hold(self, name: Name, content: bytes) -> str:
-        """Store a whole block for its pin, and return "", or the reason for a refusal. Call `sync_held` afterwards."""
-        key, block = name.key.decode(), (*name, name.start + len(content))
-        if (pin := self._pin_of(name.origin, only(key))) is None:
-            return "the key is not pinned"
-        if self._value(f"select queue from items where {_NAMED}", *name) == self._queues[pin]:
-            return ""
-        if (size_bytes := held_size_bytes(key, len(content))) > self.pins.free_bytes(pin):
-            return "the pin has no space left"
-        self._delete(_OVERLAPPING, *block)
-        is_large = len(content) > self._row_bytes_max
-        value, file_bytes = (checksums_of(content), disk_bytes(content)) if is_large else (content, 0)
-        try:
-            with self._connection:
-                item = self._insert(name, len(content), value, file_bytes, self._queues[pin])
-                self._execute("update items set size = ? where id = ?", (size_bytes, item))
-                if is_large:
-                    self._files.write_durably(item, content)
-        except OSError as error:
-            return f"its disk has failed: {error.strerror}"
-        self._has_unsynced_hold = True
+    def hold(self, blocks: Sequence[tuple[Name, bytes]]) -> list[str]:
+        """Store whole blocks for their pins, in one transaction. Call `sync_held` afterwards.
+
+        Returns, for each block, "" or the reason for a refusal.
+        """
+        with self._connection:
+            refusals = [self._hold_block(name, content) for name, content in blocks]
         self._measure()
-        return ""
+        return refusals
 
     def hold_entries(self, origin: str, keys: Sequence[str]) -> list[str]:
-        """Hold the entries that begin at those of some keys that are pinned. Return the keys that do not fit."""
-        pins = ((key, self._pin_of(origin, only(key))) for key in keys)
-        return [key for key, pin in pins if pin and not self._hold_entry(pin, Name(origin, key.encode()))]
+        """Protect the index entry of each pinned key in the sorted `keys`. Return the keys that do not fit."""
+        if not keys or not self._queues:
+            return []
+        query = "select key, id, size from items indexed by entries where origin = ? and version = ? and start < 0"
+        query += f" and key between ? and ? and queue = {_Queue.INDEX:d} order by key"
+        rows: list[Any] = self._execute(query, (origin, ENTRY, keys[0].encode(), keys[-1].encode())).fetchall()
+        wanted, unheld, held = {*keys}, [], defaultdict[Reservation, list[int]](list)
+        for key, item, size_bytes in ((key.decode(), *rest) for key, *rest in rows):
+            if key in wanted and (pin := self._pin_of(origin, only(key))):
+                if size_bytes > self.pins.free_bytes(pin, for_entry=True):
+                    unheld.append(key)
+                else:
+                    held[pin].append(item)
+                    self._charge(pin, size_bytes)
+        for pin, items in held.items():
+            self._execute(
+                "update items set queue = ? where id in (select value from json_each(?))",
+                (self._queues[pin], str(items)),
+            )
+        return unheld
 
     def release(self, origin: str, blocks: Sequence[Extent]) -> None:
         """Make held blocks the next items to be evicted. Until then, readers of a replaced object can finish."""
@@ -450,14 +473,51 @@ class CacheFile:
         if self._queues and self._pin_of(origin, keys):
             self._changes.add(origin, keys)
 
+    def _hold_block(self, name: Name, content: bytes) -> str:
+        key, block = name.key.decode(), (*name, name.start + len(content))
+        if (pin := self._pin_of(name.origin, only(key))) is None:
+            return "the key is not pinned"
+        query = f"select id, start, queue, checksum, value from items left join contents using(id) where {_OVERLAPPING}"
+        rows: list[Any] = self._execute(query, block).fetchall()
+        if any(row[1:3] == (name.start, self._queues[pin]) for row in rows):
+            return ""
+        if (size_bytes := held_size_bytes(key, len(content))) > self.pins.free_bytes(pin):
+            return "the pin has no space left"
+        if rows and rows[0][2] < _Queue.FIRST_PIN and rows[0][3:] == (_checksum(name, content), content):
+            item = rows[0][0]  # The row that the fetch has stored is intact.
+        else:
+            if rows:
+                self._delete(_OVERLAPPING, *block)
+            try:
+                item = self._insert_durably(name, content)
+            except OSError as error:
+                return f"its disk has failed: {error.strerror}"
+        self._execute("update items set queue = ?, size = ? where id = ?", (self._queues[pin], size_bytes, item))
+        self._charge(pin, size_bytes)
+        return ""
+
+    def _insert_durably(self, name: Name, content: bytes) -> int:
+        """Insert an extent whose file, if it needs one, is synced. Raises OSError if that file cannot be written."""
+        if len(content) <= self._row_bytes_max:
+            return self._insert(name, len(content), content, 0, _Queue.MAIN)
+        with self._connection:
+            item = self._insert(name, len(content), checksums_of(content), disk_bytes(content), _Queue.MAIN)
+            self._files.write_durably(item, content)
+        return item
+
+    def _charge(self, pin: Reservation, size_bytes: int) -> None:
+        """Count an item that a pin has begun to hold, without a query."""
+        held_bytes = self.pins.held_bytes
+        self.pins = self.pins._replace(held_bytes={**held_bytes, pin: held_bytes[pin] + size_bytes})
+        self._has_unsynced_hold = True
+
     def _hold_entry(self, pin: Reservation, name: Name, *, must_fit: bool = True) -> bool:
         item, queue, size_bytes = self._value(f"select id, queue, size from items where {_NAMED}", *name)
         if queue == _Queue.INDEX:
             if must_fit and size_bytes > self.pins.free_bytes(pin, for_entry=True):
                 return False
             self._execute("update items set queue = ? where id = ?", (self._queues[pin], item))
-            self._has_unsynced_hold = True
-            self._measure_pins()
+            self._charge(pin, size_bytes)
         return True
 
     def _spares_entry(self, name: Name) -> bool:

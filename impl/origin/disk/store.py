@@ -1,7 +1,7 @@
 """The asynchronous store for a node's cached pages and entries. Recent pages are in memory, and all is in `file.py`.
 
-Operations take effect in the order of their calls, and never fail. Any item that no pin holds may be lost at any time,
-because the origin has it. But a replaced value must never come back, so the file is deleted after any error.
+Each operation sees the effect of all earlier calls (`steps.py`), and never fails. Any item that no pin holds may be
+lost at any time, because the origin has it. But a replaced value must never come back, so any error deletes the file.
 """
 
 import asyncio
@@ -18,11 +18,11 @@ import structlog
 
 from impl.base.environment import Disk
 from impl.base.errors import NotReady
-from impl.base.threads import Threads
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Extent, Name, Usage
 from impl.origin.disk.pins import BLOCKS_SHARE, ENTRIES_SHARE, ChangeLog, PinSpace, Reservation
+from impl.origin.disk.steps import Steps
 from impl.protocol.key_ranges import only
 from impl.storage.layout import delete_cache, files_of
 from impl.storage.sqlite import log_end
@@ -33,6 +33,7 @@ PUTS_BEHIND_MAX: Final = 8
 ITEM_MEMORY_BYTES: Final = 400
 SHRINK_BYTES: Final = 16 * 1024 * 1024
 """The maximum amount by which one change shrinks the cache, if the limit has fallen or the disk is nearly full."""
+_FAILED: Final = "its cache has failed"
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
@@ -41,9 +42,8 @@ log = structlog.get_logger(__name__)
 class CacheStore:
     """A node's size-limited store for cached pages and entries, on disk and for recent items also in memory.
 
-    Reads and writes take effect in the order of their calls and never fail, but any item may be lost at any time. The
-    file is opened at its first use. The attribute `reserved_bytes` is the part of the limit that is left to data stored
-    elsewhere.
+    The file is opened at its first use. The attribute `reserved_bytes` is the part of the limit that is left to data
+    stored elsewhere.
 
     `free_bytes` is a blocking function that returns how much more of its disk the cache may take. A negative result is
     the amount that the cache must give back.
@@ -70,7 +70,7 @@ class CacheStore:
         self._extents = ExtentFiles(file.with_suffix(""), disk)
         self._free_bytes = free_bytes
         self._advanced = advanced
-        self._thread = Threads("cache")
+        self._steps = Steps()
         self._connection: apsw.Connection | None = None
         self._file: CacheFile | None = None
         self._is_used = self._has_more_to_free = self._is_closed = False
@@ -79,17 +79,15 @@ class CacheStore:
         self._reading: dict[Name, object] = {}
         self._hit_bytes: Counter[Name] = Counter()
 
-    def on_thread(self, job: Callable[[], T]) -> asyncio.Future[T]:
-        """Queue a job on the cache's thread, where it may call `with_file`. Raises NotReady if the store is closed.
-
-        The job runs even if the caller is cancelled.
-        """
+    @property
+    def steps(self) -> Steps:
+        """The queue of the cache's thread, whose jobs may call `with_file`. Raises NotReady if the store is closed."""
         if self._is_closed:
             raise NotReady("this node is stopping")
         if not self._is_used:
             self._is_used = True
             self.put({})  # The limit may have fallen since the last process.
-        return asyncio.shield(asyncio.get_running_loop().run_in_executor(self._thread, job))
+        return self._steps
 
     def count_use(self, entry: Name) -> None:
         """Record for eviction that an entry of the index has been used."""
@@ -97,7 +95,7 @@ class CacheStore:
 
     async def has_pages(self, origin: str, key: str) -> bool:
         """Return whether any bytes of any version of a key are cached."""
-        return await self._run(lambda file: file.has_pages(origin, key.encode()), False)
+        return await self._query(lambda file: file.has_pages(origin, key.encode()), False)
 
     async def read(self, name: Name, stop: int, *, is_hit: bool = True) -> dict[Name, bytes]:
         """Return the cached pages of a body from the offset `name.start` up to `stop` (exclusive).
@@ -106,7 +104,7 @@ class CacheStore:
         several pages. If `is_hit` is true, eviction counts the read as a use of the pages.
         """
         if stop - name.start > self._advanced.cache_page_bytes:
-            found = await self._run(partial(CacheFile.read, name=name, stop=stop), dict[Name, bytes]())
+            found = await self._read_file(name, stop)
         elif (page := self._recent.get(name)) is not None and len(page) == stop - name.start:  # Small pages form runs.
             self._recent.move_to_end(name)
             found = {name: page}
@@ -125,17 +123,10 @@ class CacheStore:
         for name, value in values.items():
             if len(value) <= self._advanced.cache_page_bytes:
                 self._remember(name, value)
+        if self._is_closed:
+            return _done(None)
         hit_bytes, self._hit_bytes = self._hit_bytes, Counter()
-
-        def change(file: CacheFile) -> list[Name]:
-            fitting_bytes = self._limit_pins(file)
-            wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
-            step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
-            evicted = file.change(values, hit_bytes, step_bytes, self.reserved_bytes)
-            self._has_more_to_free = (bool(evicted) and step_bytes > wanted_bytes) or not file.is_swept
-            return evicted
-
-        changed = self._run(change, list[Name]())
+        changed = self.steps.change(self._put_all, (values, hit_bytes), sum(map(len, values.values())))
         changed.add_done_callback(self._changed)
         self._puts += 1
         return changed
@@ -150,6 +141,11 @@ class CacheStore:
         """Delete the extent that begins at a name, and return its bytes up to `stop`, or b"" if there is none."""
         self._forget([name])
         return await self._run(lambda file: file.take(name, stop), b"")
+
+    async def rename(self, name: Name, to: Name, stop: int) -> bool:
+        """Give an extent another name without copying it, and return whether that was done; see `CacheFile.rename`."""
+        self._forget([name])
+        return await self._run(lambda file: file.rename(name, to, stop), False)
 
     async def drop(self, origin: str, prefix: str, *, with_pages: bool) -> int:
         """Durably delete an origin's cached items below a key prefix, and return the bytes freed.
@@ -188,12 +184,14 @@ class CacheStore:
 
     async def hold(self, name: Name, content: bytes) -> str:
         """Store a whole block durably, and protect it from eviction. Return the reason for a refusal, or ""."""
-        file, failed = self._file, "its cache has failed"
-        refusal = await self._run(partial(CacheFile.hold, name=name, content=content), failed)
+        if self._is_closed:
+            return _FAILED
+        file, held = self._file, self.steps.change(self._hold_all, (name, content), len(content))
         self.put({})
-        # The sync is a job of its own, so that concurrent blocks share one.
-        await self._run(CacheFile.sync_held, None)
-        return refusal if self._file is file else failed
+        refusal = await held
+        # The sync is a job of its own, so that even blocks which fill a step share one.
+        await self._query(CacheFile.sync_held, None)
+        return refusal if self._file is file else _FAILED
 
     async def release(self, origin: str, blocks: Sequence[Extent]) -> None:
         """Allow the eviction of some held blocks."""
@@ -217,14 +215,14 @@ class CacheStore:
 
         if file != self._path and not self._is_closed:
             self._forget([*self._recent, *self._reading])
-            await asyncio.get_running_loop().run_in_executor(self._thread, move)
+            await self._steps.alone(move)
 
     async def close(self) -> None:
         """Finish all queued operations, and close the file. Later operations find nothing on disk."""
         self._is_closed = True
         if self._is_used:
-            await asyncio.get_running_loop().run_in_executor(self._thread, self._close_file)
-        self._thread.shutdown(wait=False)
+            await self._steps.alone(self._close_file)
+        self._steps.close()
 
     def abandon(self) -> None:
         """Close the file without writing anything, to simulate a killed process."""
@@ -236,7 +234,7 @@ class CacheStore:
     async def _load_page(self, name: Name, stop: int) -> dict[Name, bytes]:
         read = self._reading.setdefault(name, object())
         try:
-            found = await self._run(partial(CacheFile.read, name=name, stop=stop), dict[Name, bytes]())
+            found = await self._read_file(name, stop)
         finally:
             if is_current := self._reading.get(name) is read:
                 del self._reading[name]
@@ -270,10 +268,15 @@ class CacheStore:
 
     def _run(self, operation: Callable[[CacheFile], T], if_lost: T) -> asyncio.Future[T]:
         """Queue an operation on the file, and return a future of its result, or of `if_lost` if the file fails."""
-        if self._is_closed:
-            (ended := asyncio.get_running_loop().create_future()).set_result(if_lost)
-            return ended
-        return self.on_thread(partial(self.with_file, operation, if_lost))
+        return _done(if_lost) if self._is_closed else self.steps.alone(partial(self.with_file, operation, if_lost))
+
+    def _query(self, operation: Callable[[CacheFile], T], if_lost: T, size_bytes: int = 0) -> asyncio.Future[T]:
+        """Queue an operation as `_run` does, but let it share a step."""
+        job = partial(self.with_file, operation, if_lost)
+        return _done(if_lost) if self._is_closed else self.steps.query(job, size_bytes)
+
+    def _read_file(self, name: Name, stop: int) -> asyncio.Future[dict[Name, bytes]]:
+        return self._query(partial(CacheFile.read, name=name, stop=stop), dict[Name, bytes](), stop - name.start)
 
     # -- on the thread
 
@@ -296,6 +299,26 @@ class CacheStore:
             with suppress(OSError):  # `_open` tries again
                 self._delete_file()
             return if_lost
+
+    def _put_all(self, puts: Sequence[tuple[Mapping[Name, bytes], Counter[Name]]]) -> list[list[Name]]:
+        """Execute some calls of `put` in one transaction. The result of the last one has the evicted names."""
+        values, hit_bytes = dict[Name, bytes](), Counter[Name]()
+        for some, hits in puts:
+            values |= {name: max(values.get(name, b""), value, key=len) for name, value in some.items()}
+            hit_bytes.update(hits)
+
+        def change(file: CacheFile) -> list[Name]:
+            fitting_bytes = self._limit_pins(file)
+            wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
+            step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
+            evicted = file.change(values, hit_bytes, step_bytes, self.reserved_bytes)
+            self._has_more_to_free = (bool(evicted) and step_bytes > wanted_bytes) or not file.is_swept
+            return evicted
+
+        return [*([] for _ in puts[1:]), self.with_file(change, list[Name]())]
+
+    def _hold_all(self, blocks: Sequence[tuple[Name, bytes]]) -> list[str]:
+        return self.with_file(lambda file: file.hold(blocks), [_FAILED] * len(blocks))
 
     def _limit_pins(self, file: CacheFile) -> int:
         """Set the limits of the file's pins, and return the size of the cache that fits on the disk."""
@@ -331,6 +354,11 @@ class CacheStore:
         self.has_outdated_file = False
         for item in islice(self._extents.items(), STEP_FILES_MAX):  # makes space for a new index, which sweeps the rest
             self._extents.remove(item)
+
+
+def _done(result: T) -> asyncio.Future[T]:
+    (future := asyncio.get_running_loop().create_future()).set_result(result)
+    return future
 
 
 def _root_cause(error: BaseException) -> BaseException:

@@ -12,7 +12,7 @@ import msgspec
 
 from impl.base.errors import InvalidArgument
 from impl.config.tiers import KEY_BYTES_MAX
-from impl.origin.definition import Location, is_reserved
+from impl.origin.definition import Location, is_hidden
 
 NOTIFICATION_BYTES_MAX: Final = 1024 * 1024
 RECORDS_MAX: Final = 1000
@@ -58,7 +58,7 @@ def changed_keys(document: bytes, location: Location) -> list[str]:
         for bucket, key in _objects_in(_decoded(document))
         if bucket == location.bucket and key.startswith(location.prefix) and len(key.encode()) <= KEY_BYTES_MAX
     }
-    return sorted(key for key in keys if key and not is_reserved(key))
+    return sorted(key for key in keys if key and not is_hidden(key))
 
 
 def _decoded(document: bytes) -> _Notification:

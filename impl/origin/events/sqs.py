@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import Final
-from urllib.parse import urlsplit
 
 import msgspec
 
 from impl.base.errors import OriginUnavailable
+from impl.base.text_limits import split_url
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import PAYLOAD_HASH, with_signature
 from impl.origin.client.transport import HttpRequest, TransportError
@@ -81,7 +81,7 @@ class EventQueue:
     def _request(self, action: str, fields: Mapping[str, object]) -> HttpRequest:
         origin = self._client.origin
         queue, body = (
-            urlsplit(origin.event_queue_url),
+            split_url(origin.event_queue_url),
             msgspec.json.encode({"QueueUrl": origin.event_queue_url, **fields}),
         )
         headers = {

@@ -65,7 +65,8 @@ class Assigner:
             if head.origin and not head.deleted:
                 await self._move(path, head, origin)
             else:
-                await self._coordinator.run(path, Assign(origin, head.generation))
+                is_write_back = (await self._resolver.route(path)).is_write_back(path)
+                await self._coordinator.run(path, Assign(origin, head.generation, is_write_back))
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def flush(self, path: str, change: Write, confirm: Callable[[], Awaitable[None]] | None) -> Result:
@@ -95,12 +96,12 @@ class Assigner:
             return change
         return with_terms(change, reassigns=head.generation)
 
-    async def admit(self, path: str, etag: str) -> None:
+    async def admit(self, path: str, etag: str, *, precedes: int = 0) -> None:
         """Allow shipments of a path to replace the origin's object with this ETag, instead of finding a conflict.
 
-        Raises the errors of `Coordinator.run`.
+        `precedes` is explained at `Admit`. Raises the errors of `Coordinator.run`.
         """
-        await self._coordinator.run(path, Admit(etag))
+        await self._coordinator.run(path, Admit(etag, precedes=precedes))
 
     async def _wanted(self, path: str, head: Head, on_demand: bool, follows: str = "") -> str:
         """Return the id of the origin that a head should have, or "" for none.

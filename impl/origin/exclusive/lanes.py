@@ -12,7 +12,7 @@ from typing import Final
 
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import AmberioError
-from impl.base.model import NOTHING_AFTER, object_of
+from impl.base.model import NOTHING_AFTER, Register, object_of
 from impl.node.context import NodeContext
 from impl.node.replica.records import OriginRecords
 from impl.origin.exclusive.refusals import OriginQuarantine
@@ -53,6 +53,8 @@ class Lanes(Job):
         self._records = OriginRecords(context)
         self._backlog = context.store.registers.backlog
         self._lanes = {DEFAULT_LANE: self._lane(DEFAULT_LANE)}
+        shipper.barriers.released.subscribe(lambda path: self.scheduler_of(path).resume(path))
+        context.store.registers.follow(self._note)
         self._registers: Counter[str] = Counter()
         self._size_bytes: Counter[str] = Counter()
         self.tasks = (BackgroundTask("lanes", self.run_pass, every(context.clock, MEASURE_EVERY_S), waits_first=True),)
@@ -116,9 +118,13 @@ class Lanes(Job):
                         await self._resolver.route(row.path)
                 registers[self._name_of(row.path)] += 1
                 size_bytes[self._name_of(row.path)] += row.size_bytes
-                after = row.since_ms, row.path
+                after = row.stamp, row.path
             await self._context.clock.sleep(PAGE_PAUSE_S)
         self._registers, self._size_bytes = registers, size_bytes
+
+    def _note(self, path: str, before: Register, after: Register) -> None:
+        if (head := after.head or before.head) and (head.origin or (before.head and before.head.origin)):
+            self.scheduler_of(path).note(path, is_queued=after.waits_for_origin)
 
     def _name_of(self, path: str) -> str:
         bucket, slash, _ = object_of(path).partition("/")

@@ -145,13 +145,14 @@ class Lookup:
         _, missing_until_s = await self._find(path, body_bytes=FIRST_BYTES, admits=True, may_forward=False)
         return missing_until_s - self._clock.monotonic_s() if math.isfinite(missing_until_s) else 0.0
 
-    async def listed(self, tier: OriginTier, path: str) -> Head | None:
+    async def listed(self, tier: OriginTier, path: str, body_bytes: int = 0) -> Head | None:
         """Return the head of a path that an origin has just listed, importing it if necessary.
 
         Unlike `head`, this ignores an earlier lookup that found no object. The result and the errors are the same.
+        The lookup also fetches up to `body_bytes` of the body into the page cache.
         """
         self._missing.pop((tier.id, path), None)
-        return (await self._find(path, uses_index=False))[0]
+        return (await self._find(path, body_bytes=body_bytes, uses_index=False))[0]
 
     async def has_opaque_entries(self, tier: OriginTier) -> bool:
         """Return whether an origin's lists may misreport evicted objects; see `OriginTier.has_opaque_entries`."""
@@ -381,7 +382,8 @@ class Lookup:
         if change is not None:  # The head comes from records, which Lookup.tla does not have.
             asked = Asked(asked.at_s)
         elif about is not None and plain is not None:
-            if body is not None and (about.size_bytes > INLINE_BODY_BYTES_MAX or labels.ENCRYPTED in about.metadata):
+            is_paged = not admits or about.size_bytes > INLINE_BODY_BYTES_MAX or labels.ENCRYPTED in about.metadata
+            if body is not None and is_paged:  # Only a client's read puts a body into the register.
                 await self._pages.put(
                     body_at(tier, path, about.etag, plain.stored_bytes), 0, body[: plain.stored_bytes]
                 )

@@ -402,7 +402,7 @@ async def list_entries(
         is_proven &= page.proves_absence
         listed = (*page.objects, *map(FolderEntry.of, page.folders))
         by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in listed)
-        found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
+        found = {path: each for path, each in by_path if path > (after or start) and not tier.is_hidden(path)}
         if (token := page.next_token) is None or found:
             return OriginRange(found, None if token is None else max(found), page.age_s, is_proven)
         if token.startswith(tier.reserved_prefix):

@@ -2,7 +2,8 @@
 
 Heads that are quarantined do not count as lag: a write that can never be shipped must not stop all others. They stay on
 the disks of their replicas and are retried every `archive.quarantine_retry_s`. The next write to such a path is shipped
-as usual. Operators may retry one themselves (`retry`), or decide that the origin can do without it (`drop`).
+as usual. Operators may retry one themselves (`retry`), or decide that the origin can do without it (`drop`). Until
+then, it holds back the changes that wait for it (`order/`).
 A head is also quarantined while another writer's object is in its place (`conflicts.py`).
 
 An error does not always show whether one object or the whole origin is at fault. A probe does: a write with a condition
@@ -33,6 +34,7 @@ from impl.base.errors import (
 )
 from impl.base.model import Quarantine
 from impl.node.context import NodeContext
+from impl.origin.exclusive.order.barriers import HeldBack
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper, ShipResult
 from impl.protocol.messages import Refused
@@ -173,12 +175,13 @@ class OriginQuarantine:
         """Return up to `limit` paths after `after` that are quarantined on this node, each with the reason."""
         return await self._store.queries.quarantined(after, limit)
 
-    async def retry(self, path: str) -> ShipResult:
+    async def retry(self, path: str, *, may_wait: bool = True) -> ShipResult:
         """Ship a path's head now, even if it is quarantined, and return the result.
 
-        Raises NeverWritten if the path has no head, and otherwise the errors of `Shipper.ship`.
+        Raises NeverWritten if the path has no head, and otherwise the errors of `Shipper.ship_in_order`. If `may_wait`
+        is false, raises HeldBack instead of waiting for earlier writes.
         """
-        shipped = await self._shipper.ship(path)
+        shipped = await (self._shipper.ship_in_order if may_wait else self._shipper.ship)(path)
         if shipped is None or not shipped.generation:
             raise NeverWritten(f"{path!r} was never written")
         return shipped
@@ -186,12 +189,18 @@ class OriginQuarantine:
     async def drop(self, path: str) -> int:
         """Permanently give up shipping a quarantined head, and return its generation. The cluster keeps the object.
 
+        The changes that wait for it go on. If the origin refuses heads that this one keeps, only those are given up.
+
         Raises NeverWritten if the path is not quarantined on this node, and otherwise the errors of `quarantined`.
         """
         register = await self._store.registers.read(path)
         if register.quarantined is None:
             raise NeverWritten(f"{path!r} is not quarantined on this node; see GET /_admin/v1/origins/shipping")
         why = register.quarantined
+        if register.head is not None and register.head.kept:
+            await self._shipper.kept.drop(path, register.generation)
+            if not why.is_conflict:
+                return register.head.kept[-1].generation
         await self.quarantined(path, register.generation, why.reason, is_dropped=True, is_conflict=why.is_conflict)
         return register.generation
 
@@ -219,6 +228,8 @@ class OriginQuarantine:
             if why.is_conflict and await self._check_if_shipped(path):
                 return True
             shipped = await self._shipper.ship(path, may_send)
+        except HeldBack:
+            return True
         except OriginError as error:
             return isinstance(error, ObjectRefused) or await self._takes_writes(path)
         except AmberioError as error:

@@ -23,6 +23,7 @@ from impl.base.model import BUCKET_OWNER, BUCKETS_START, CONTROL_START, SYSTEM_S
 from impl.base.shares import Holder
 from impl.config.tiers import DEFAULT_START
 from impl.node.context import NodeContext
+from impl.origin.bucket import outdated
 from impl.origin.bucket.fence import OriginFence
 from impl.origin.connections import Origins
 from impl.origin.definition import ALL_BUCKETS, Origin, Transfer, origin_of
@@ -80,6 +81,10 @@ class Route:
         """The id of `lookup` if that is the bucket's own origin, and otherwise ""."""
         return self.lookup.id if self.lookup and self.lookup.bucket else ""
 
+    def is_write_back(self, path: str) -> bool:
+        """Return whether a write to a path is acknowledged before it is shipped."""
+        return self.target is not None and self.target.mode_of(path) == "write_back"
+
     def origin_for(self, path: str, current: str = "") -> str:
         """Return the id of the origin to which a path's head should be shipped, or "" for none.
 
@@ -98,8 +103,8 @@ NO_ROUTE: Final = Route()
 class Cutoff(msgspec.Struct, frozen=True):
     """The time up to which the default origin's copies of a bucket's objects are stale, and must not be recovered.
 
-    `until_ms` is by the default origin's clock. `may_be_early` is true after an origin was abandoned, because that may
-    have interrupted the attachment which sets the time.
+    `until_ms` is by the default origin's clock. `may_be_early` is true from the start of an attachment until its end
+    sets the time, and so stays true if the attachment is cut short.
     """
 
     until_ms: int = 0
@@ -255,10 +260,10 @@ class Resolver:
         return own if self.default is None else [self.default, *own]
 
     def endangered(self) -> list[str]:
-        """Return a warning for each origin whose own settings may delete the only copies of old versions."""
+        """Return a warning for each origin whose noncurrent versions still hold the only copies of bodies."""
         return [
-            f"{tier.title} has the only copies of old versions, and may not keep them; "
-            "enable its versioning, remove its lifecycle rules for noncurrent versions, and let the cluster read them"
+            f"{tier.title} has the only copies of some old versions as its own noncurrent versions; "
+            "let no lifecycle rule expire those until the cluster has copied them, which ends this warning"
             for tier in self.tiers()
             if tier.monitor.endangers_links
         ]
@@ -266,7 +271,7 @@ class Resolver:
     def fenced(self) -> list[str]:
         """Return a warning for each origin whose fence has refused this site, or could not be read since the start."""
         fenced = (tier for tier in self.tiers() if tier.fence.refusal)
-        unchecked = (tier for tier in self._written() if tier.fence.is_unchecked and tier.trouble)
+        unchecked = (tier for tier in self.written() if tier.fence.is_unchecked and tier.trouble)
         return [
             *(f"{tier.bucket or tier.title} is fenced: {tier.fence.refusal}" for tier in fenced),
             *(f"the fence of {tier.title} is unchecked, so this site may have been replaced" for tier in unchecked),
@@ -276,7 +281,7 @@ class Resolver:
         """Return why one of this node's origins, in any mode, cannot be used. Return None if all can."""
         if refusal := next(filter(None, (tier.fence.refusal for tier in self.tiers())), None):
             return OriginTrouble(refusal, is_fenced=True)
-        if failure := next(filter(None, (tier.fence.read_failure for tier in self._written())), None):
+        if failure := next(filter(None, (tier.fence.read_failure for tier in self.written())), None):
             return OriginTrouble(failure, is_fenced=False, is_fence_unreadable=True)
         return OriginTrouble(reason, is_fenced=False) if (reason := self._origins.trouble()) else None
 
@@ -295,6 +300,25 @@ class Resolver:
         finally:
             await origin_bucket.close()
 
+    async def mark_outdated(self, origin: Origin) -> str:
+        """Mark any checkpoint at an origin to which this site stops writing, so that a recovery refuses it.
+
+        Returns the reason for a failure, or "". Nothing is raised, because a site must be able to leave an origin that
+        is gone.
+        """
+        if not self._context.settings.is_recoverable or origin.is_shared or origin.is_read_only:
+            return ""
+        try:
+            async with asyncio.timeout(outdated.MARK_S):
+                origin_bucket = await self._origins.open_former(origin)
+                try:
+                    await outdated.mark(origin_bucket, origin, await self.site.identity())
+                finally:
+                    await origin_bucket.close()
+        except (AmberioError, TimeoutError) as error:
+            return str(error) or "it does not answer"
+        return ""
+
     async def run_pass(self) -> None:
         """Probe the origins that have failed, and close those that are no longer attached. Raises AmberioError."""
         for bucket in list(self.attached):
@@ -307,12 +331,10 @@ class Resolver:
             elif now_s - opened.used_s > UNUSED_S:
                 self._owners.pop(opened.tier.id, None)
                 await self._opened.pop(key).tier.origin_bucket.close()
-        for tier in self._written():
+        for tier in self.written():
             tier.fence.inspect()
         await asyncio.gather(*(tier.monitor.run_pass() for tier in self.tiers()))
         await self._origins.probe_failed()
-        for tier in self.tiers():
-            await tier.monitor.watch_features()
 
     async def close(self) -> None:
         """Close all origins."""
@@ -330,10 +352,13 @@ class Resolver:
         bucket, slash, _ = object_of(path).partition("/")
         return bucket if slash and len(bucket) in BUCKET_CHARS and self._context.settings.s3.enabled else ""
 
-    def _written(self) -> list[OriginTier]:
-        """Return the origins in use, except a default origin that gets writes only on demand."""
-        has_log = self._context.settings.external_log is not None
-        return [tier for tier in self.tiers() if tier.bucket or has_log or tier.origin.modes != {"none"}]
+    def is_written(self, tier: OriginTier) -> bool:
+        """Return False for a default origin that gets writes only on demand, and True for any other origin."""
+        return bool(tier.bucket) or self._context.settings.external_log is not None or tier.origin.modes != {"none"}
+
+    def written(self) -> list[OriginTier]:
+        """Return those of `tiers` for which `is_written` is true."""
+        return [tier for tier in self.tiers() if self.is_written(tier)]
 
     async def _is_in_use(self, bucket: str, origin_id: str) -> bool:
         """Return whether a bucket uses an origin now, or False if the bucket cannot be read."""
@@ -365,17 +390,17 @@ class Resolver:
             return self._opened[key].tier.origin if key in self._opened else origin
 
         unguarded = self._origins.open(bucket or ALL_BUCKETS, current, was_there=was_there)
+        link = self._origins.link(bucket or ALL_BUCKETS)
         # attaching has claimed the fence of a bucket's origin; nobody does that for the default origin
         fence = self.site.fence(
             unguarded,
             origin.location.prefix,
             may_claim=not bucket,
             writes=not origin.is_read_only,
-            inspection=self.site.inspection(current),
+            inspection=self.site.inspection(current, link),
             is_in_use=partial(self._is_in_use, bucket, origin.id) if bucket else None,
         )
         guarded, is_cache = unguarded.guarded(fence.guard), context.settings.shipping.is_cache(origin.id)
-        link = self._origins.link(bucket or ALL_BUCKETS)
         monitor = OriginMonitor(guarded, origin, context.store.records, link, was_there=was_there, is_cache=is_cache)
         self._opened[key] = _Opened(OriginTier(origin, bucket, guarded, monitor, fence), context.clock.monotonic_s())
         return self._opened[key].tier

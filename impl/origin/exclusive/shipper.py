@@ -2,7 +2,8 @@
 
 Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the origin,
 so one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
-when to ship. A large body is staged first (`staging/`), so that its shipment is one short request, too.
+when to ship, and `order/` what must be shipped before. A large body is staged first (`staging/`), so that its
+shipment is one short request, too.
 
 The register of a version is shipped in the same way, and becomes a record (`versions/`).
 """
@@ -12,9 +13,10 @@ import contextlib
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from impl.base.errors import (
     AmberioError,
@@ -27,7 +29,7 @@ from impl.base.errors import (
     OriginUnavailable,
     ReplacedMeanwhile,
 )
-from impl.base.model import Head, attribute, is_version, present
+from impl.base.model import Head, Rank, attribute, is_version, present
 from impl.config.tiers import DEFAULT_START
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
@@ -36,6 +38,9 @@ from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import PUTS_MAX, OriginCondition
 from impl.origin.client.exchange import in_exchange
 from impl.origin.exclusive.assigner import Assigner
+from impl.origin.exclusive.order.backlog import ShipmentTotals
+from impl.origin.exclusive.order.barriers import Barriers, HeldBack
+from impl.origin.exclusive.order.kept import KeptHeads
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.running import RunningShipments
 from impl.origin.exclusive.staging.records import StagedUpload
@@ -44,8 +49,9 @@ from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.versions.order import FlushAll, ShipmentOrder
 from impl.origin.exclusive.versions.store import RecordStore
 from impl.protocol import events
-from impl.protocol.lineage import is_first, may_have_undone
+from impl.protocol.lineage import is_first, lineage_of, may_have_undone
 from impl.protocol.messages import Archived
+from impl.protocol.order import due, needs_seal, order_of
 from impl.protocol.tiering import (
     NOTHING,
     Seen,
@@ -74,13 +80,6 @@ BeforeRemoval = Callable[[str, Head], Awaitable[None]]
 """A function that waits until the removal of a path may be shipped. It raises Overloaded if that takes too long."""
 
 
-class ShipmentTotals(msgspec.Struct):
-    """The number and the total size of the heads that a node has shipped to origins since its start."""
-
-    objects: int = 0
-    size_bytes: int = 0
-
-
 class ShipResult(msgspec.Struct, frozen=True):
     """The result of a shipment: the origin holds `generation` of the path, or a newer one.
 
@@ -93,6 +92,8 @@ class ShipResult(msgspec.Struct, frozen=True):
     """The head that this very shipment has sent, or None if nothing had to be sent."""
     is_imported: bool = False
     """Whether the head was imported from the origin, which shows without any event that the origin holds it."""
+    kept: Head | None = None
+    """The head, if it is a kept one that can now be released."""
 
 
 class ProbeResult(msgspec.Struct, frozen=True):
@@ -113,6 +114,14 @@ class ProbeResult(msgspec.Struct, frozen=True):
         return holds(self.head, self.seen)
 
 
+class _Permits(NamedTuple):
+    """What a shipment may do; see `Shipper._ship`."""
+
+    may_send: bool
+    may_delete: bool
+    has_passed: bool
+
+
 class Shipper:
     """The component that writes heads to their exclusive origins. On one node, shipments of a path run in turn."""
 
@@ -124,6 +133,8 @@ class Shipper:
         reader: Reader,
         stager: Stager,
         flush_all: FlushAll,
+        barriers: Barriers,
+        kept: KeptHeads,
         totals: ShipmentTotals,
         before_removal: BeforeRemoval,
     ) -> None:
@@ -138,8 +149,10 @@ class Shipper:
         self._peers = context.peers
         self._reader = reader
         self.stager = stager
+        self.barriers = barriers
+        self.kept = kept
         self.running = RunningShipments(context, resolver)
-        self.order = ShipmentOrder(self, resolver, assigner, reader, flush_all)
+        self.order = ShipmentOrder(self, assigner, reader, flush_all)
         self.records = RecordStore(self._site, reader, stager, context.clock)
         self._awaited_by_clients: set[str] = set()
         self._shipped_for_others: OrderedDict[str, int] = OrderedDict()
@@ -153,8 +166,19 @@ class Shipper:
         self._before_removal = before_removal
         self._totals = totals
 
+    async def ship_in_order(self, path: str, *, trusts_record: bool = False) -> ShipResult | None:
+        """Wait for the earlier writes that a path's head needs, which the schedulers ship, and then ship the head.
+
+        Raises the errors of `Barriers.wait`, and those of `ship` except HeldBack.
+        """
+        while True:
+            try:
+                return await self.ship(path, trusts_record=trusts_record)
+            except HeldBack as held:
+                await self.barriers.wait(held)
+
     async def ship(self, path: str, may_send: bool = True, *, trusts_record: bool = False) -> ShipResult | None:
-        """Bring the origin up to date with a path's head, and record that on the replicas.
+        """Ship a path's kept heads and then its current head, and record each shipment on the replicas.
 
         This takes the steps Probe, Ship and Confirm of Tiering.tla.
 
@@ -166,6 +190,8 @@ class Shipper:
             The result, or None if the origin lacks the head and `may_send` is false.
 
         Raises:
+            HeldBack: Earlier writes must be shipped first.
+            Overloaded: A late request could still destroy the head's body at the origin.
             OriginConflict: Another writer's object is under the key.
             OriginUnavailable: The origin has failed. The head may have been stored, or may still arrive.
             AmberioError: The origin has refused a request, or the head or its body cannot be read.
@@ -185,14 +211,25 @@ class Shipper:
         """Ship a version's register, without the shipments that `ShipmentOrder` would put before it.
 
         A register that is recorded as shipped takes no request. Returns its head, or None without shipping anything if
-        it is missing or deleted. Raises the errors of `ship`.
+        it is missing or deleted. It waits at no barrier, so it must be older than the change that it precedes. Raises
+        the errors of `ship`.
         """
         async with self._turn(path):
             if (head := (known := await self._known(path)).head) is None or head.deleted:
                 return None
             if head.origin and not await self._is_recorded(path, head):
-                await self._ship(path, known, may_send=True, may_delete=False)
+                await self._ship(path, known, may_send=True, may_delete=False, has_passed=True)
             return head
+
+    async def copy_linked(self, path: str) -> None:
+        """Give the version register `path` a body of its own at the origin, if its record has a link.
+
+        Raises the errors of `RecordStore.copy_linked`, and of reading the register.
+        """
+        async with self._turn(path):
+            head = await self._reader.head(path)
+            if head is not None and not head.deleted and (tier := await self._resolver.find(path, head)):
+                await self.records.copy_linked(tier, path, head)
 
     async def resolve(self, path: str) -> None:
         """Run a consensus round, so that a head which only a minority has accepted is either chosen or replaced.
@@ -204,24 +241,26 @@ class Shipper:
     async def through(self, path: str, known: ChosenHead) -> None:
         """Ship the head that a write-through has just committed, while its client waits for the response.
 
-        Raises the errors of `ship`.
+        Raises the errors of `ship_in_order`.
         """
+        while held := await self._through(path, known):
+            await self.barriers.wait(held)
+
+    async def _through(self, path: str, known: ChosenHead) -> HeldBack | None:
         async with self._turn(path):
             self._awaited_by_clients.add(path)
             try:
                 shipped = await self._ship(path, known, may_send=True)
+            except HeldBack as held:
+                return held
             finally:
                 self._awaited_by_clients.remove(path)
             assert shipped is not None  # it may send
-            if shipped.is_imported:  # the head has been replaced by the origin's own object
-                return
-            self._tracer.emit(
-                events.Respond(
-                    path=path,
-                    cause=tuple(filter(None, (known.event, shipped.event))),
-                    generation=known.head.generation if known.head else 0,
-                )
-            )
+            if not shipped.is_imported:  # or else the head has been replaced by the origin's own object
+                cause = tuple(filter(None, (known.event, shipped.event)))
+                generation = known.head.generation if known.head else 0
+                self._tracer.emit(events.Respond(path=path, cause=cause, generation=generation))
+            return None
 
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
         """Check that the origin still holds a shipped generation, once no older request can arrive there any more.
@@ -277,19 +316,19 @@ class Shipper:
         return as_ours(head, await self._seen(path, head))
 
     async def _ship(
-        self, path: str, known: ChosenHead, may_send: bool, *, may_delete: bool = True
+        self, path: str, known: ChosenHead, may_send: bool, *, may_delete: bool = True, has_passed: bool = False
     ) -> ShipResult | None:
         """Ship a head, and then ship again any newer head that this shipment may have undone.
 
         The origin's conditions compare only bytes, so a request can undo a newer one that has overtaken it, as with a
-        change of tags. If this node cannot repair that, a flush or the finalization does.
+        change of tags. If this node cannot repair that, a flush or the finalization does. `has_passed` says that the
+        head need not wait at a barrier.
         """
-        with self.running.tracking(path, known.head.generation if known.head else 0):
+        with self.running.tracking(path, due(known.head).generation if known.head else 0):
             for _ in range(PROBES_MAX):
-                shipped = await self._ship_once(path, known, may_send, may_delete)
+                shipped = await self._ship_chain(path, known, _Permits(may_send, may_delete, has_passed))
                 if shipped is None or shipped.sent is None or is_version(path):  # records all differ in bytes
                     break
-                await self.order.after_object(path, shipped.sent)
                 try:
                     known = await self._reader.known(path)
                 except AmberioError:
@@ -300,10 +339,25 @@ class Shipper:
                     break
         return shipped
 
-    async def _ship_once(
-        self, path: str, known: ChosenHead | None, may_send: bool, may_delete: bool
-    ) -> ShipResult | None:
-        is_in_doubt, has_waited, prepared, link, altered = False, False, 0, "", 0
+    async def _ship_chain(self, path: str, known: ChosenHead, permits: _Permits) -> ShipResult | None:
+        """Ship and release kept heads until the origin has the generation of `known`, or a later one."""
+        wanted = known.head.generation if known.head else 0
+        shipped = await self._ship_once(path, known, permits)
+        while shipped is not None:
+            if (kept := shipped.kept) is None:
+                break
+            with contextlib.suppress(ReplacedMeanwhile):
+                await self.kept.release(path, kept)
+            if kept.generation >= wanted and not order_of(kept).is_given_up:
+                break
+            shipped = await self._ship_once(path, None, permits)
+        return shipped
+
+    async def _ship_once(self, path: str, known: ChosenHead | None, permits: _Permits) -> ShipResult | None:
+        """Ship the first entry of a path's chain."""
+        is_in_doubt, has_waited, prepared, altered = False, False, 0, 0
+        may_send, may_delete, has_passed = permits
+        passed: tuple[int, Rank | None] | None = None
         upload: StagedUpload | None = None
         for _ in range(PROBES_MAX):
             if known is None or self._is_stale(known) or self._left_s(known.began_s) <= 0:  # as after a slow lookup
@@ -315,51 +369,74 @@ class Shipper:
             if not known.head.origin:  # a replica that has queued it is behind, or has a head that was not chosen
                 await self.resolve(path)
                 return ShipResult(known.head.generation, "")
-            if is_removal(known.head):
-                await self._before_removal(path, known.head)
-            if known.head.generation != prepared and (is_version(path) or has_history(known.head)):
-                prepared, link = known.head.generation, await self._prepare(path, known.head, may_send)
-                if self._left_s(known.began_s) <= self._settings.request_lifetime_s / 4:
-                    continue  # with a head that is read again
-            if not await self._note_deletion(path, known.head, may_send and may_delete):
-                return None
-            probed = await self._probe(path, known, known.head)
-            read, known = known, None
+            if may_send and await self._seal(path, known.head, is_slow=False):
+                known = await self._known(path)
+            if (current := known.head) is None or (head := await self._due(path, current)) is None:
+                known = None
+                continue
+            kept, place = head if current.kept else None, (head.generation, order_of(head).awaits)
+            is_recorded = await self._is_recorded(path, head)
+            if kept and is_recorded:
+                return ShipResult(head.generation, "", kept=kept)
+            is_free = not may_send or has_passed or is_recorded or place == passed
+            held = None if is_free else await self.barriers.check(path, head)
+            passed = passed if held else place
+            if order_of(head).is_given_up:
+                if held:
+                    raise held
+                return ShipResult(head.generation, "", kept=kept) if may_send else None
+            if not held:
+                if is_removal(head) and not has_passed:  # The checkpoint may wait for the change that it goes with.
+                    await self._before_removal(path, head)
+                if head.generation != prepared and (is_version(path) or has_history(head)):
+                    await self._prepare(path, current, head, may_send)
+                    prepared = head.generation
+                    if self._left_s(known.began_s) <= self._settings.request_lifetime_s / 4:
+                        continue  # with a head that is read again
+                if not await self._note_deletion(path, head, may_send and may_delete):
+                    return None
+            probed = await self._probe(path, known, head)
+            known = None
             if probed is None:
                 continue
-            if probed.is_held:
-                return await self._confirm(path, probed.head, "probe", probed.event)
-            tier = await self._resolver.holding(path, probed.head)
+            if probed.is_held and held and has_history(head) and not head.deleted:
+                passed = place  # Its versions may still have to be queued.
+                continue
+            if probed.is_held and not (held and (has_history(head) or await self._needs_note(path, head))):
+                return replace(await self._confirm(path, head, "probe", probed.event), kept=kept)
+            tier = await self._resolver.holding(path, head)
             with contextlib.suppress(DiskFull, DiskFailed):  # Shipping must go on, because it frees space.
                 await tier.monitor.record_presence()
-            if is_conflict(probed.head, probed.seen):
-                if await self._may_admit(tier, path, probed.head, probed.seen):
-                    await self._assigner.admit(path, probed.seen.etag or "")
-                    continue
-                raise OriginConflict(f"someone else has written the origin's object, whose ETag is {probed.seen.etag}")
-            if not may_send or (probed.head.deleted and not may_delete):
+            if is_conflict(head, probed.seen):
+                await self._admit(tier, path, head, probed.seen)
+                continue
+            if held:
+                raise held
+            if not may_send or (head.deleted and not may_delete):
                 return None
             if not tier.can_hold(path):
                 raise ObjectRefused(tier.no_key(path))
-            if probed.head.size_bytes and tier.may_be_directory(path):
+            if head.size_bytes and tier.may_be_directory(path):
                 raise ObjectRefused("a key that ends with '/' may be a directory there, without a body; rename it")
-            upload = await self._upload_of(tier, path, probed.head, upload)
-            if (upload or _is_staged(tier, path, probed.head)) and not (upload and upload.is_whole):
-                upload = await self._stage(tier, path, probed.head, upload)
-                # keep the head while it has time left: a path that is written often would never be shipped otherwise
-                known = read if self._left_s(read.began_s) > self._settings.request_lifetime_s / 4 else None
+            upload = await self._upload_of(tier, path, head, upload)
+            if (upload or _is_staged(tier, path, head)) and not (upload and upload.is_whole):
+                await self._seal(path, current, is_slow=True)
+                upload = await self._stage(tier, path, head, upload)
                 continue
+            if order_of(head).rank >= Rank.OVERWRITE and lineage_of(head).has_returned:
+                await self.running.require_no_older(path, head)
             # A path waits in line only once, and never while a write-through may be waiting for its turn.
             is_urgent = has_waited or tier.mode_of(path) == "write_through"
             try:
-                async with tier.sending(0 if upload else _put_bytes(path, probed.head), is_urgent=is_urgent):
+                async with tier.sending(0 if upload else _put_bytes(path, head), is_urgent=is_urgent):
                     if fresh := await self._still_due(path, probed, may_be_replaced=is_urgent or upload is not None):
-                        return await self._send(tier, path, fresh, upload, link)
+                        self.barriers.trace.ship(path, head, is_recorded)
+                        return replace(await self._send(tier, path, fresh, upload), kept=kept)
                 has_waited = True
             except UploadLost:
                 upload = None
             except ObjectAltered as error:
-                await self._admit_altered(path, probed.head, error.reply.etag)
+                await self._admit_altered(path, head, error.reply.etag)
                 if (altered := altered + 1) == PUTS_MAX:
                     raise
             except (OriginChanged, ReplacedMeanwhile):
@@ -371,30 +448,48 @@ class Shipper:
                 is_in_doubt = True
         raise OriginUnavailable(f"{path!r} keeps changing in the origin; try again")
 
+    async def _seal(self, path: str, head: Head, *, is_slow: bool) -> bool:
+        """Seal a head that might otherwise be replaced before every shipment, and return whether it needed that."""
+        if head.kept or not needs_seal(head, is_slow) or path in self._awaited_by_clients:
+            return False
+        if await self._is_recorded(path, head):
+            return False
+        with contextlib.suppress(DiskFull, DiskFailed):  # Shipping must go on, because it frees space.
+            await self.kept.seal(path)
+        return True
+
+    async def _due(self, path: str, head: Head) -> Head | None:
+        """Return the entry of a chain that is to be shipped, or None if the head must be read again."""
+        with contextlib.suppress(ReplacedMeanwhile):
+            return await self.kept.due(path, head) if head.origin and not head.is_imported else None
+        return None
+
     async def _still_due(self, path: str, probed: ProbeResult, *, may_be_replaced: bool) -> ProbeResult | None:
         """Return a probe that is recent enough to send its head now, or None if the shipment must begin again.
 
         A shipment may have waited long for the link. The wait must not use up its deadline. Unless `may_be_replaced` is
-        true, the link is not spent on a head that was overwritten or deleted meanwhile.
+        true, the link is not spent on a head that has been replaced without being kept.
         """
+        generation = probed.head.generation
         if self._left_s(probed.began_s) > self._settings.request_lifetime_s / 4:
             if not may_be_replaced and self._clock.monotonic_s() - probed.began_s > RECENT_S:
                 with contextlib.suppress(AmberioError):  # This node's own copy is only a hint.
-                    if (await self._registers.read(path)).generation > probed.head.generation:
+                    if (own := (await self._registers.read(path)).head) and due(own).generation > generation:
                         return None
             return probed
         known = await self._known(path)
-        again = await self._probe(path, known, known.head) if known.head == probed.head and known.head else None
+        if known.head is None or (due(known.head).generation, known.head.origin) != (generation, probed.head.origin):
+            return None
+        again = await self._probe(path, known, probed.head if known.head.kept else known.head)
         return again if again and again.seen == probed.seen else None
 
-    async def _prepare(self, path: str, head: Head, may_send: bool) -> str:
-        """Send the versions or the body that must precede a head. Return the `Record.link` for its record, or ""."""
+    async def _prepare(self, path: str, current: Head, head: Head, may_send: bool) -> None:
+        """Send the versions or the body that must precede a head."""
         if not is_version(path):
-            await self.order.before_object(path, head, may_send)
+            await self.order.before_object(path, current, head, may_send)
         elif may_send and not head.deleted and (tier := await self._resolver.holding(path, head)).can_hold(path):
             with self._staging(path) if needs_staging(tier, head) else contextlib.nullcontext():
-                return await self.records.put_body(tier, path, head)
-        return ""
+                await self.records.put_body(tier, path, head)
 
     async def _note_deletion(self, path: str, head: Head, may_send: bool) -> bool:
         """Write a note to the target of a move that a path is deleted. Return False if a needed note is missing.
@@ -402,16 +497,25 @@ class Shipper:
         A recovery needs the note to tell a deleted path from one that has not moved yet. The note only hides the former
         origin's copy, so it may arrive late, and stays if the path is written again.
         """
+        if (tier := await self._needs_note(path, head)) and may_send:
+            await tier.origin_bucket.put(tier.deletion_key(path), b"")
+        return may_send or tier is None
+
+    async def _needs_note(self, path: str, head: Head) -> OriginTier | None:
+        """Return the target of a move if it lacks the note that a head is a deletion, and otherwise None."""
         if not head.deleted or head.origin.startswith(DEFAULT_START):
-            return True
+            return None
         route = await self._resolver.route(path)
         if route.transfer != "move" or (tier := route.target) is None or tier.id != head.origin:
-            return True
-        if await tier.find(tier.deletion_key(path)):
-            return True
-        if may_send:
-            await tier.origin_bucket.put(tier.deletion_key(path), b"")
-        return may_send
+            return None
+        return None if await tier.find(tier.deletion_key(path)) else tier
+
+    async def _admit(self, tier: OriginTier, path: str, head: Head, seen: Seen) -> None:
+        """Let shipments replace an object that the path's register has not shipped, or raise OriginConflict."""
+        if not await self._may_admit(tier, path, head, seen):
+            raise OriginConflict(f"someone else has written the origin's object, whose ETag is {seen.etag}")
+        is_predecessor = not is_version(path) and not await self._resolver.is_stale(tier, path, seen)
+        await self._assigner.admit(path, seen.etag or "", precedes=head.generation if is_predecessor else 0)
 
     async def _may_admit(self, tier: OriginTier, path: str, head: Head, seen: Seen) -> bool:
         """Return whether a head may replace an object at the origin that its own register has not shipped."""
@@ -489,16 +593,21 @@ class Shipper:
         return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
 
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
-        """Read and trace what the origin holds for a head. Return None if a newer head must be read first."""
+        """Read and trace what the origin holds for `head`, which is the known head or one that it keeps.
+
+        Returns None if a newer head must be read first.
+        """
+        current = known.head or head
+        is_kept = head.generation < current.generation
         await self._registers.read_or_bypass(path)  # traces the register as this incarnation found it
         with in_exchange(known.event):
             seen = await self._seen(path, head, is_new=is_first(head))
-        if seen.generation > head.generation:
+        if seen.generation > current.generation:
             # read after the probe: whatever the origin holds was chosen before
             newest = await self._reader.known(path)
-            if newest.head is None or newest.head.generation != head.generation:
+            if newest.head is None or newest.head.generation != current.generation:
                 return None
-        seen = as_ours(head, seen)
+        seen = as_ours(current, seen)
         event = self._tracer.emit(
             events.Probe(
                 path=path,
@@ -509,6 +618,8 @@ class Shipper:
                 found_present=seen.is_present,
                 found_generation=seen.generation,
                 found_etag=seen.etag,
+                is_kept=is_kept,
+                kept_etag=head.etag if is_kept else None,
             )
         )
         return ProbeResult(head, seen, event, known.began_s)
@@ -522,9 +633,7 @@ class Shipper:
         about = await (tier.find_unexpected if is_new else tier.find)(tier.key_of(path))
         return NOTHING if about is None else labels.seen(about, self._site)
 
-    async def _send(
-        self, tier: OriginTier, path: str, probed: ProbeResult, upload: StagedUpload | None, link: str = ""
-    ) -> ShipResult:
+    async def _send(self, tier: OriginTier, path: str, probed: ProbeResult, upload: StagedUpload | None) -> ShipResult:
         head, seen = probed.head, probed.seen
         condition = OriginCondition(seen.etag, not seen.is_present)
         if labels.needs_record(head, self._site, with_checksum=bool(tier.bucket)):
@@ -557,7 +666,7 @@ class Shipper:
                 elif upload is not None:
                     await self.stager.complete(tier, upload, condition)
                 elif is_version(path):
-                    await self.records.put_record(tier, path, head, seen, link, ship, signature=signature)
+                    await self.records.put_record(tier, path, head, seen, ship, signature=signature)
                 else:
                     await self._put(tier, path, head, condition, ship, signature)
         except TimeoutError:
@@ -569,7 +678,7 @@ class Shipper:
         if upload is not None:
             await self.stager.forget(upload)
         await self.records.delete_replaced(tier, path, head, seen)
-        return msgspec.structs.replace(shipped, sent=head)
+        return replace(shipped, sent=head)
 
     def _too_slow(self, path: str) -> OriginUnavailable:
         return OriginUnavailable(

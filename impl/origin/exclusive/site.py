@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -10,6 +11,7 @@ import msgspec
 from impl.base.background import BackgroundTask, Job
 from impl.base.errors import AmberioError, Fenced, NoQuorum, NotReady, OriginThrottled
 from impl.base.model import CONTROL_START, Attributes, Head, is_version
+from impl.base.signals import Signal
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
 from impl.origin.bucket.fence import Inspection, OriginFence, SiteIdentity
@@ -24,6 +26,7 @@ from impl.origin.bucket.signatures import (
     with_doubt,
     without_rights,
 )
+from impl.origin.client.link import OriginLink
 from impl.origin.definition import Origin
 from impl.protocol.operations import Condition
 from impl.protocol.site_events import OpenSite
@@ -38,6 +41,8 @@ label again.
 SIGNED_SINCE_PATH: Final = CONTROL_START + "signed-since"
 """The path of the register with the site's `SignedSince`. It is in the sealed checkpoint too."""
 AGAIN_S: Final = 0.2
+REPLACED: Final = "replaced"
+"""The name of the counter on a node's disks that is 1 while `SiteRegister.is_replaced` is true."""
 
 
 class SignedSince(msgspec.Struct, frozen=True):
@@ -70,6 +75,11 @@ class SiteRegister:
         self._label_key = b""
         self.may_take = asyncio.Event()
         """The event that allows a recovered site to take over its origins. Until then, it leaves them alone."""
+        self.is_replaced = self._is_recorded = context.settings.is_recoverable and any(
+            disk.state.number(REPLACED) for disk in context.store.disks.serving
+        )
+        """Whether a fence has shown this node that a recovery has replaced the site. This survives restarts."""
+        self.replaced_changed = Signal[[]]()
 
     def fence(
         self,
@@ -100,15 +110,26 @@ class SiteRegister:
             tracer=self._context.tracer,
         )
 
-    def inspection(self, current: Callable[[], Origin]) -> Inspection:
+    def inspection(self, current: Callable[[], Origin], link: OriginLink) -> Inspection:
         """Return how this node inspects the fence of an origin, whose record `current` returns."""
         return Inspection(
             self._context.store.records,
             f"fenced {current().id}",
             lambda: current().connect_timeout_s + current().read_timeout_s,
+            link,
             lambda: not self._epoch or self.may_take.is_set(),
             f"{self._context.topology.node_id} {self._context.store.records.disk_generation} {current().id}",
+            partial(self.set_replaced, True),
         )
+
+    async def set_replaced(self, is_replaced: bool) -> None:
+        """Change `is_replaced` at once, and then record it on the disks. Raises AmberioError if that fails."""
+        if self.is_replaced != is_replaced:
+            self.is_replaced, self._is_recorded = is_replaced, False
+            self.replaced_changed.emit()
+        if not self._is_recorded:
+            await self._context.store.records.set_counter(REPLACED, int(is_replaced))
+            self._is_recorded = self.is_replaced == is_replaced
 
     async def identity(self) -> SiteIdentity:
         """Return this site's identity. A site that was never recovered chooses one now if it has none.

@@ -57,6 +57,7 @@ class OriginStore:
         self.queue_versions = tiering.queue_versions
 
     async def apply(self, path: str, change: Write) -> Committed:
+        await self.tiering.writer.protect_reserved(path, change)
         if isinstance(change, Amend):  # it has no new body, and yet is shipped again
             await self.tiering.check_backlog(path)
             await self.tiering.restorer.tag_foreign(path, change)

@@ -41,9 +41,8 @@ from impl.origin.bucket.interface import Fetched, OriginBucket, OriginEntry, Ori
 from impl.origin.bucket.native import NO_FEATURES, NativeFeatures, read_features
 from impl.origin.client.link import OriginLink
 from impl.origin.client.probe import PROBE_KEY
-from impl.origin.definition import RESERVED, Origin, is_reserved
+from impl.origin.definition import RESERVED, Origin, is_hidden
 from impl.protocol.lineage import PUT, is_md5
-from impl.protocol.site_events import AdmitWrite
 from impl.storage.records import NodeRecords
 
 DISCOVERED_START: Final = SYSTEM_START + "discovered/"
@@ -52,8 +51,6 @@ OPAQUE_START: Final = SYSTEM_START + "opaque-entries/"
 """The path prefix of a register that exists once an origin's lists may differ from evicted heads. Its id follows."""
 PROBE_EVERY_S: Final = 5.0
 FEATURES_PASSES: Final = 12
-WATCH_PASSES: Final = 600
-LINKED_KEY: Final = RESERVED + "linked"
 _NO_ETAG: Final = "0" * 32
 """An ETag that no object has. It is well formed, since a strict store refuses any other with 400."""
 _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
@@ -117,17 +114,9 @@ class OriginTier:
         """
         return settings.lookup_lifetime_s + (0 if self.origin.lists_like_s3 else settings.request_lifetime_s)
 
-    async def refuse_if_fenced(self, *, renews: bool = False) -> None:
-        """Raise Fenced if the origin is known to belong to another site. Call this before accepting a write.
-
-        The call first waits for this node's initial read of the fence, and may raise the errors of
-        `OriginFence.await_inspection`. If `renews` is true, an expired lease is renewed, except in an outage.
-        """
-        may_inspect = self.fence.may_inspect
-        await self.fence.await_inspection()
-        await self.fence.check(renews=renews and not self.monitor.has_failed)
-        if may_inspect:
-            self.fence.trace.step(AdmitWrite)
+    async def refuse_if_fenced(self) -> None:
+        """Wait until the fence admits a client's write. Raises Fenced, and the other errors of `OriginFence.admit`."""
+        await self.fence.admit()
 
     async def hold_fence(self) -> None:
         """Wait for a lease that shows that this site still owns the origin. Raises Fenced or another OriginError.
@@ -241,14 +230,6 @@ class OriginTier:
         except OriginRefused:  # The body cannot be read, for example in an archival storage class.
             return await self.find(key)
 
-    async def links(self, head: Head) -> bool:
-        """Return whether a version's record should link to the origin's own version of the ordinary object.
-
-        The ordinary object must then be shipped first. Raises OriginError if the origin's settings cannot be read.
-        """
-        features = await self.monitor.features()
-        return features.keeps_old if records.is_separate(head.stored_bytes) else features.has_versioning
-
     async def link_of(self, path: str, name: str) -> str | None:
         """Return the origin's own version id to which the record of the version register `path` links.
 
@@ -258,19 +239,22 @@ class OriginTier:
         record = await self.find(self.key_of(path))
         return record.metadata.get(labels.LINK, "") if record and record.metadata.get(labels.VERSION) == name else None
 
-    async def separate_body(self, path: str, head: Head) -> OriginEntry | None:
-        """Return the object, or the origin's own version, that holds a version's large body, or None if none does.
+    async def own_body(self, path: str, head: Head) -> OriginObject | None:
+        """Return the object in the folder `bodies` that holds a version's large body, or None if there is none.
 
         `path` and `head` are those of a version's register, or of an object whose current version is meant. Raises
-        OriginError if a request fails.
+        OriginError if the request fails.
         """
-        path, name = path if is_version(path) else version_path(path, head.version), records.name_of(head)
-        about, link = await self.find(self.body_key(path, head)), None
-        if about is None and (link := await self.link_of(path, name)):
+        about, wanted = await self.find(self.body_key(path, head)), (head.stored_bytes, records.name_of(head))
+        return about if about and (about.size_bytes, about.metadata.get(labels.VERSION)) == wanted else None
+
+    async def separate_body(self, path: str, head: Head) -> OriginEntry | None:
+        """Return the result of `own_body` or, failing that, the linked version that holds the body, or else None."""
+        path = path if is_version(path) else version_path(path, head.version)
+        about, link = await self.own_body(path, head), None
+        if about is None and (link := await self.link_of(path, records.name_of(head))):
             about = await self.find(self.key_of(object_of(path)), link)
-        if about is None or not (
-            link or (about.size_bytes, about.metadata.get(labels.VERSION)) == (head.stored_bytes, name)
-        ):
+        if about is None:
             return None
         return OriginEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms, link or "")
 
@@ -283,18 +267,15 @@ class OriginTier:
         NotAtOrigin if the origin does not have that body, and another OriginError if a request fails.
         """
         key = self.named_body_key(path, name, stored_bytes)
-        is_likely_linked = self.monitor.known_features.keeps_old and records.is_separate(stored_bytes)
-        for is_linked in (is_likely_linked, not is_likely_linked):
-            with suppress(NotAtOrigin):
-                if not is_linked:
-                    fetched = await self.origin_bucket.get(key, span.start, span.stop, is_streamed=is_streamed)
-                    if fetched.about.metadata.get(labels.VERSION) == name:
-                        return fetched
-                    fetched.close()
-                elif link := await self.link_of(path, name):
-                    return await self.origin_bucket.get(
-                        self.key_of(object_of(path)), span.start, span.stop, version=link, is_streamed=is_streamed
-                    )
+        with suppress(NotAtOrigin):
+            fetched = await self.origin_bucket.get(key, span.start, span.stop, is_streamed=is_streamed)
+            if fetched.about.metadata.get(labels.VERSION) == name:
+                return fetched
+            fetched.close()
+        if link := await self.link_of(path, name):
+            return await self.origin_bucket.get(
+                self.key_of(object_of(path)), span.start, span.stop, version=link, is_streamed=is_streamed
+            )
         raise NotAtOrigin(f"the origin does not have the body {name} of {object_of(path)!r}")
 
     async def read_record(self, key: str) -> tuple[OriginObject, records.Record, bytes]:
@@ -305,9 +286,9 @@ class OriginTier:
         fetched = await self.origin_bucket.get(key, 0, records.RECORD_BYTES_MAX)
         return fetched.about, *records.decode(key, await fetched.read(records.RECORD_BYTES_MAX))
 
-    def is_reserved(self, path: str) -> bool:
+    def is_hidden(self, path: str) -> bool:
         """Return whether a path's key would be in the folder `.amberio/`, which is reserved for the cluster."""
-        return is_reserved(self.relative_key(path))
+        return is_hidden(self.relative_key(path))
 
     def escapes(self, path: str) -> bool:
         """Return whether an S3 store, or a gateway in front of it, could take this path's key for another."""
@@ -380,12 +361,12 @@ class OriginTier:
         Otherwise no request is sent for the path, and `no_key` explains why.
         """
         path = object_of(path)
-        return self.excess_bytes(path) <= 0 and not self.escapes(path) and not self.is_reserved(path)
+        return self.excess_bytes(path) <= 0 and not self.escapes(path) and not self.is_hidden(path)
 
     def no_key(self, path: str) -> str:
         """Return the error message that explains why the origin cannot store a path; see `can_hold`."""
         path = object_of(path)
-        if self.is_reserved(path):
+        if self.is_hidden(path):
             return f"this path goes to an origin, where {RESERVED} is reserved for the cluster: use another key"
         if self.escapes(path):
             return "this path goes to an S3 origin, where '.', '..', '//' or '\\' could lead elsewhere: use another key"
@@ -431,10 +412,11 @@ class OriginMonitor:
         """Whether a request has failed despite its retries since the last list. Optional requests are then left out."""
         self.discovered_at_ms = 0
         self.has_opaque_entries = False
-        self.known_features = NO_FEATURES
+        self._features = NO_FEATURES
         self._features_passes = 0
-        """The number of passes for which `known_features` remains valid."""
-        self._has_links = False
+        """The number of passes for which `_features` remains valid."""
+        self.endangers_links: bool | None = None
+        """Whether the origin's noncurrent versions may hold the only copies of bodies, or None until that is known."""
         self.checks_puts: bool | None = None
         """Whether `try_write` has shown that the origin enforces If-Match on a PUT, or None until that is known."""
 
@@ -444,6 +426,7 @@ class OriginMonitor:
         Errors of the origin are only recorded. Raises DiskFull or InternalError if this node cannot record on its disks
         that the origin exists.
         """
+        self._features_passes -= 1
         if not self._has_responded or self.has_failed or (self._is_directory and self.link.needs_probe):
             await self._try_list()
         if self._is_read_only:
@@ -462,38 +445,9 @@ class OriginMonitor:
         Raises OriginError if they cannot be read.
         """
         if self._features_passes <= 0:
-            prefix = self._prefix
-            found = await read_features(self._origin_bucket.native, prefix, lambda: self._origin_bucket.sample(prefix))
-            if found.has_versioning and not self._has_links:
-                with suppress(NotAtOrigin):
-                    self._has_links = bool(await self._origin_bucket.head(self._prefix + LINKED_KEY))
-            self.known_features, self._features_passes = found, FEATURES_PASSES
-        return self.known_features
-
-    async def note_link(self) -> None:
-        """Write the marker which says that the origin's own old versions hold bodies that the cluster needs.
-
-        Call this before a record relies on such a version. Raises OriginError if the marker cannot be written.
-        """
-        if not self._has_links:
-            await self._origin_bucket.put(self._prefix + LINKED_KEY, b"")
-            self._has_links = True
-
-    async def watch_features(self) -> None:
-        """Age the cached settings of the origin, and read them again if they are due. Call this in every pass.
-
-        Only an origin whose own old versions hold needed bodies is read again here, so that a new lifecycle rule is
-        noticed within an hour.
-        """
-        self._features_passes -= 1
-        if self._has_links and self._features_passes < -WATCH_PASSES:
-            with suppress(OriginError):
-                await self.features()
-
-    @property
-    def endangers_links(self) -> bool:
-        """Whether the origin's own old versions hold the only copies of bodies, and the origin may not keep them."""
-        return self._has_links and not self.known_features.keeps_old
+            found = await read_features(self._origin_bucket.native, lambda: self._origin_bucket.sample(self._prefix))
+            self._features, self._features_passes = found, FEATURES_PASSES
+        return self._features
 
     async def takes_writes(self) -> bool:
         """Send a test write after a failed shipment, and return whether the origin accepts any writes.

@@ -53,6 +53,7 @@ from impl.node.versions.loading import VersionLoader
 from impl.origin.bucket import labels
 from impl.origin.definition import ALL_BUCKETS
 from impl.origin.disk.store import CacheStore
+from impl.origin.exclusive import links
 from impl.origin.exclusive.archived import ArchivedBodies
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.conflicts import Conflicts
@@ -66,12 +67,15 @@ from impl.origin.exclusive.known import KnownKeys
 from impl.origin.exclusive.lanes import Lanes
 from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.missing_bodies import watching
+from impl.origin.exclusive.order.backlog import Backlogs
+from impl.origin.exclusive.order.barriers import Barriers
+from impl.origin.exclusive.order.kept import KeptHeads
 from impl.origin.exclusive.overlay import Overlay
 from impl.origin.exclusive.paged import PagedBodies, Pieces
 from impl.origin.exclusive.refusals import OriginQuarantine
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.restorer import Restorer
-from impl.origin.exclusive.shipper import BeforeRemoval, ShipmentTotals, Shipper
+from impl.origin.exclusive.shipper import BeforeRemoval, Shipper
 from impl.origin.exclusive.staging.records import StagingRecords
 from impl.origin.exclusive.staging.stager import HEARTBEAT_S, Stager
 from impl.origin.exclusive.tier import PROBE_EVERY_S, OriginTier
@@ -123,7 +127,7 @@ class Tiering(Job):
         pages: Pages,
         files: CacheStore,
         index: Index,
-        totals: ShipmentTotals,
+        backlogs: Backlogs,
         before_removal: BeforeRemoval,
     ) -> None:
         settings, clock, requests = context.settings.shipping, context.clock, registers.requests
@@ -131,7 +135,7 @@ class Tiering(Job):
         self._settings = settings
         self.resolver = resolver
         self._fetcher = fetcher
-        self._totals = totals
+        self._backlogs, self._totals = backlogs, backlogs.totals
 
         # Reading and writing registers
         importer = Importer(context, resolver, reader, coordinator, uploads)
@@ -139,7 +143,8 @@ class Tiering(Job):
         self.overlay = Overlay(context, resolver, lookup, lister)
         self.discovery = Discovery(context, resolver.default, reader, coordinator)
         self.assigner = assigner = Assigner(context, resolver, reader, coordinator, uploads, fetcher)
-        self.writer = OriginWriter(resolver, assigner, lookup)
+        kept = KeptHeads(context, reader, coordinator)
+        self.writer = OriginWriter(resolver, assigner, lookup, backlogs, kept)
         self.paged = paged = PagedBodies(context, resolver, fetcher, uploads, pages)
         restorer_with = partial(Restorer, context, resolver, lookup, self.writer, fetcher, uploads)
         self.versions = VersionRegisters(
@@ -152,8 +157,9 @@ class Tiering(Job):
             context, resolver, StagingRecords(context, reader, coordinator, lister), reader, uploads, fetcher
         )
         flush_all = Flusher(self.versions, self.versions.flush).flush_all
+        self._barriers = barriers = Barriers(context, resolver, backlogs)
         self._shipper = shipper = Shipper(
-            context, resolver, assigner, reader, stager, flush_all, totals, before_removal
+            context, resolver, assigner, reader, stager, flush_all, barriers, kept, backlogs.totals, before_removal
         )
         self.refusals = refusals = OriginQuarantine(context, resolver, shipper)
         self.running = self._shipper.running
@@ -177,10 +183,13 @@ class Tiering(Job):
         self._locate = context.topology.locate
         self._waiting: set[asyncio.Task[object]] = set()
         sweep = shipper.stager.abort_abandoned
+        linked = links.LinkedBodies(context, resolver, shipper, importer, lister)
         self.tasks = (
             BackgroundTask("reaching the origin", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
             BackgroundTask("staged uploads", sweep, every(clock, settings.request_lifetime_s), waits_first=True),
+            BackgroundTask("kept heads", kept.sweep, every(clock, settings.request_lifetime_s), waits_first=True),
+            BackgroundTask("linked bodies", linked.run_pass, every(clock, links.EVERY_S), waits_first=True),
             *limit.tasks,
         )
 
@@ -203,9 +212,12 @@ class Tiering(Job):
         for waiting in self._waiting:
             waiting.cancel()
         await asyncio.gather(*self._waiting, return_exceptions=True)
+        await self._barriers.close()
+        await self._backlogs.close()
         await self.lookup.known.close()
         await self._fetcher.close()
         await self.resolver.close()
+        await self.running.close()
 
     async def check_free_space(self, path: str) -> None:
         """Check that a write to a path can be accepted for its origin, and wait briefly if eviction is behind.
@@ -253,7 +265,7 @@ class Tiering(Job):
 
         Raises:
             OutcomeUnknown: The origin has failed or takes too long. The write is shipped later.
-            NotShipped: The origin refuses this object. The head is quarantined.
+            NotShipped: The origin refuses this object, which is quarantined, or an earlier write that it waits for.
             OriginConflict: The origin has another writer's object. The head is quarantined.
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the origin
@@ -274,7 +286,9 @@ class Tiering(Job):
         if route.target is None or route.target.mode_of(path) != "write_through":
             return
         known = ChosenHead(head, chosen.ballot, chosen.event, began_s)
-        shipment = self._shipper.through(path, known) if head.origin == route.target.id else self._shipper.ship(path)
+        shipment = (
+            self._shipper.through(path, known) if head.origin == route.target.id else self._shipper.ship_in_order(path)
+        )
         version = chosen.result.applied.version if chosen.result.applied else named_version(change)
         await self._await_shipment(path, head, self._with_version(path, head, version, shipment))
 
@@ -285,14 +299,14 @@ class Tiering(Job):
         """
         tier = (await self.resolver.route(path)).target
         if tier is not None and tier.mode_of(path) == "write_through":
-            again = self._with_version(path, head, applied.version, self._shipper.ship(path))
+            again = self._with_version(path, head, applied.version, self._shipper.ship_in_order(path))
             await self._await_shipment(path, head, again)
 
     async def _with_version(self, path: str, head: Head, version: int, shipment: Coroutine[None, None, object]) -> None:
         """Ship a head, and then the version that a write has made, amended or removed."""
         await shipment
         if has_history(head) or head.deleted or version != NULL_VERSION:
-            await self._shipper.ship(version_path(path, version), trusts_record=True)
+            await self._shipper.ship_in_order(version_path(path, version), trusts_record=True)
 
     def may_have_origin(self, path: str) -> bool:
         """Return whether writes to a path are shipped to an origin, as of the last time that it was resolved."""
@@ -320,13 +334,15 @@ class Tiering(Job):
         self._waiting.add(shipping)
         shipping.add_done_callback(self._ended)
         try:
-            await self._until_done(path, shipping)
+            await self._until_done(path, shipping, is_deletion=head.deleted)
             self.refusals.shipped(path)
             await self._hold_fence(path)
         except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
             if isinstance(error, ChecksumMismatch):  # an amended head needs its evicted body
                 with suppress(NoQuorum, OriginUnavailable, OriginThrottled, OriginRefused, ReplacedMeanwhile):
                     await self.conflicts.report(path, head)
+            if isinstance(error, NotShipped):
+                raise
             if isinstance(error, OriginConflict):
                 await self._is_refused(path, head.generation, error)
                 raise OriginConflict(f"{path!r} is written here, but {error}; an operator must choose") from error
@@ -346,15 +362,17 @@ class Tiering(Job):
             await tier.hold_fence()
             tier.fence.trace.use_lease(AcknowledgeWrite, needed_s)
 
-    async def _until_done(self, path: str, shipping: asyncio.Task[object]) -> None:
+    async def _until_done(self, path: str, shipping: asyncio.Task[object], *, is_deletion: bool) -> None:
         """Wait for a shipment and raise its error, or raise TimeoutError after THROUGH_S without progress.
 
-        The shipment continues if its client disconnects or times out.
+        The shipment continues if its client disconnects or times out. The progress of the writes that a deletion waits
+        for does not count, because nothing keeps its client waiting.
         """
         async with asyncio.timeout(THROUGH_S) as deadline:
             while not shipping.done():
                 tier = self.resolver.latest(path)
                 is_moving = tier is not None and tier.monitor.link.uploads.is_sending_bulk
+                is_moving &= not (is_deletion and self._barriers.is_waiting(path))
                 if is_moving or path in map(object_of, self._shipper.staging):
                     deadline.reschedule(asyncio.get_running_loop().time() + THROUGH_S)
                 await asyncio.wait([shipping], timeout=HEARTBEAT_S)
@@ -544,7 +562,9 @@ class Tiering(Job):
         if tier is None:
             return lag
         throttled = tier.fence.read_failure or self.limit.why_throttled(tier.id)
-        lag = replace(lag, dirty_bytes=self.limit.dirty_bytes(tier.id), throttled=throttled)
+        held_back = self._barriers.held_back(bucket if prefix else None)
+        held_back = {path: count for path, count in held_back.items() if self.resolver.latest(path) is tier}
+        lag = replace(lag, dirty_bytes=self.limit.dirty_bytes(tier.id), throttled=throttled, held_back=held_back)
         tier.fence.inspect()
         with suppress(Fenced):
             await tier.fence.check(renews=not tier.monitor.has_failed)

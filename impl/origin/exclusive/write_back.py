@@ -5,11 +5,15 @@ live node of the slot's replica set ships. If two nodes both believe they are th
 The other replicas wait for its report, then ask it for one, then check the origin for what is still unreported, and
 finally ship it themselves, unless it is still making progress. Spec: Finalize, Invalidate.
 
+A change that waits for earlier writes (`order/barriers.py`) takes no place among the shipments until it is released.
+
 Each origin has a scheduler of its own (`lanes.py`), which skips the registers of the others.
 """
 
 import asyncio
 import contextlib
+import math
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
@@ -17,10 +21,12 @@ from typing import Final, NamedTuple
 import structlog
 
 from impl.base.errors import AmberioError, NoQuorum, OriginError, OriginThrottled, OriginUnavailable
-from impl.base.model import NOTHING_AFTER, Head, Register, Unshipped
+from impl.base.model import NOTHING_AFTER, Head, Register
 from impl.node.context import NodeContext
 from impl.node.replica.records import OriginRecords
 from impl.origin.client.admission import SMALL_BYTES
+from impl.origin.exclusive.order.backlog import since_ms
+from impl.origin.exclusive.order.barriers import HeldBack
 from impl.origin.exclusive.refusals import OriginQuarantine
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
@@ -35,6 +41,8 @@ LEFT_S: Final = 10.0
 """The time for which a replica waits after asking the responsible node, before it probes the origin itself."""
 UNCHOSEN_S: Final = 5.0
 """The time for which an accepted but unchosen head is left to its writer, which a full round would interrupt."""
+SKIPPED_ROWS_PER_S: Final = 1000
+"""The rate at which scans of the queue may read rows that wait for earlier writes, or belong to another origin."""
 AWAIT_S: Final = 0.1
 CONCURRENCY_MIN: Final = 8
 PAUSE_FIRST_S: Final = 0.1
@@ -85,6 +93,10 @@ class WriteBackScheduler:
         self._clock = context.clock
         self._records = records
         self._shipping: dict[str, asyncio.Task[None]] = {}
+        self._released: deque[str] = deque()
+        self._unheld: dict[str, None] = {}
+        """The queued paths that did not wait for earlier writes at the last scan, or have changed since."""
+        self._scan_at_s = 0.0
         self._again: dict[str, _Again] = {}
         self._waits_since_s: dict[str, float] = {}
         self._left: set[str] = set()
@@ -103,6 +115,8 @@ class WriteBackScheduler:
 
     async def close(self) -> None:
         """Cancel shipments in progress; another node, or this one after a restart, ships them."""
+        self._released.clear()
+        self._paused_until_s = math.inf
         tasks = tuple(self._shipping.values())
         for task in tasks:
             task.cancel()
@@ -124,30 +138,61 @@ class WriteBackScheduler:
     async def ship_due(self) -> None:
         """Start a background shipment for each queued path that is due, oldest first.
 
-        The scan stops early if shipping is paused after a failure. Raises InternalError if the queue cannot be read.
+        The scan stops early if shipping is paused after a failure. While many paths wait for earlier writes, most
+        passes look only at the others, and not at the whole queue. Raises InternalError if the queue cannot be read.
         """
         self._store.registers.backlog.grew.clear()
-        after = NOTHING_AFTER
+        if self._clock.monotonic_s() >= self._scan_at_s or len(self._unheld) >= self._advanced.shipment_timers_max:
+            return await self._scan()
+        for path in list(self._unheld):
+            if self._shipper.barriers.is_waiting(path):
+                self._unheld.pop(path, None)
+            elif path in self._unheld and not await self._begin_if_due(path):
+                break
+
+    def note(self, path: str, *, is_queued: bool) -> None:
+        """Take into account that the register of a path has changed."""
+        if not is_queued:
+            self._unheld.pop(path, None)
+        elif len(self._unheld) < self._advanced.shipment_timers_max:
+            self._unheld[path] = None
+
+    async def _begin_if_due(self, path: str) -> bool:
+        """Start a path's shipment if it is due, as soon as there is a place. Return False if shipping is paused."""
+        if not self._is_due(path):
+            return True
+        while len(self._shipping) >= self._concurrency(path):
+            await asyncio.wait(self._shipping.values(), return_when=asyncio.FIRST_COMPLETED)
+        if self._clock.monotonic_s() < self._paused_until_s:
+            return False
+        if path not in self._shipping:
+            self._begin(path, self._is_ours(path))
+        return True
+
+    async def _scan(self) -> None:
+        after, skipped, self._scan_at_s, self._unheld = NOTHING_AFTER, 0, 0.0, {}
         waiting: set[str] = set()
         # under steady writes the queue has no end, yet what is skipped must get another turn
         for _ in range(self._store.registers.backlog.registers // self._advanced.job_page_rows + 2):
             page = await self._store.queries.unshipped(after, self._advanced.job_page_rows)
             first = await self._store.queries.unshipped(NOTHING_AFTER, 1) if waiting else []
             own = [row for row in page if self._is_in_lane(row.path)]
+            skipped += len(page) - len(own)
             if oldest := [row for row in first if self._is_in_lane(row.path)] if waiting else own:
-                self._oldest_ms = oldest[0].since_ms
+                with contextlib.suppress(AmberioError):  # its shipment reports the error
+                    self._oldest_ms = since_ms(await self._store.registers.read(oldest[0].path)) or None
             for row in own:
                 waiting.add(row.path)
-                if not self._is_due(row):
+                if self._shipper.barriers.is_waiting(row.path):
+                    skipped += 1
                     continue
-                while len(self._shipping) >= self._concurrency(row.path):
-                    await asyncio.wait(self._shipping.values(), return_when=asyncio.FIRST_COMPLETED)
-                if self._clock.monotonic_s() < self._paused_until_s:
+                self.note(row.path, is_queued=True)
+                if not await self._begin_if_due(row.path):
                     return
-                self._begin(row.path, self._is_ours(row.path))
             if len(page) < self._advanced.job_page_rows:
                 break
-            after = page[-1].since_ms, page[-1].path
+            after = page[-1].stamp, page[-1].path
+        self._scan_at_s = self._clock.monotonic_s() + skipped / SKIPPED_ROWS_PER_S
         if not waiting:
             self._oldest_ms = None
             self._waiting_since_s, self._is_left_over = self._clock.monotonic_s(), False
@@ -158,6 +203,25 @@ class WriteBackScheduler:
             self._asked.discard(gone)
         for gone in self._unchosen_since.keys() - waiting:
             del self._unchosen_since[gone]
+
+    def resume(self, path: str) -> None:
+        """Ship a path that has waited for earlier writes, without waiting for the next scan of the queue."""
+        self.note(path, is_queued=True)
+        if path in self._shipping:  # It is still probing the origin.
+            self._shipping[path].add_done_callback(lambda _: self.resume(path))
+        elif self._is_ours(path) and not self._is_left_to_client(path):
+            self._released.append(path)
+            self._begin_released()
+        elif path in self._waits_since_s:  # Another node has been waiting too, and goes first.
+            self._waits_since_s[path] = self._clock.monotonic_s()
+
+    def _begin_released(self) -> None:
+        while self._released and self._clock.monotonic_s() >= self._paused_until_s:
+            if len(self._shipping) >= self._concurrency(self._released[0]):
+                return
+            if (path := self._released.popleft()) not in self._shipping:
+                self._begin(path, is_ours=True)
+        self._released.clear()  # After a pause, the scan finds them.
 
     @property
     def ships(self) -> int:
@@ -183,23 +247,26 @@ class WriteBackScheduler:
     def _is_ours(self, path: str) -> bool:
         return self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
 
-    def _is_due(self, row: Unshipped) -> bool:
+    def _is_left_to_client(self, path: str) -> bool:
+        tier = self._resolver.latest(path)
+        return tier is not None and tier.mode_of(path) == "write_through"
+
+    def _is_due(self, path: str) -> bool:
         """Return whether it is time to ship a queued path, or to check whether another node has shipped it."""
-        if row.path in self._shipping or not self._is_in_lane(row.path):
+        if path in self._shipping or self._shipper.barriers.is_waiting(path) or not self._is_in_lane(path):
             return False
         now_s = self._clock.monotonic_s()
-        if row.path in self._again and now_s < self._again[row.path].at_s:
+        if path in self._again and now_s < self._again[path].at_s:
             return False
-        if self._is_ours(row.path):
-            tier = self._resolver.latest(row.path)
-            wait_s = THROUGH_S if tier and tier.mode_of(row.path) == "write_through" else 0.0
+        if self._is_ours(path):
+            wait_s = THROUGH_S if self._is_left_to_client(path) else 0.0
         else:
-            wait_s = LEFT_S if row.path in self._asked else REPORT_S
+            wait_s = LEFT_S if path in self._asked else REPORT_S
         if not wait_s:
             return True
-        if row.path not in self._waits_since_s and len(self._waits_since_s) >= self._advanced.shipment_timers_max:
+        if path not in self._waits_since_s and len(self._waits_since_s) >= self._advanced.shipment_timers_max:
             return False
-        return now_s - self._waits_since_s.setdefault(row.path, now_s) >= wait_s
+        return now_s - self._waits_since_s.setdefault(path, now_s) >= wait_s
 
     def _begin(self, path: str, is_ours: bool) -> None:
         work = self._ship(path, is_ours) if is_ours or path in self._asked else self._ask(path)
@@ -209,6 +276,7 @@ class WriteBackScheduler:
 
     def _ended(self, path: str, task: asyncio.Task[None]) -> None:
         del self._shipping[path]
+        self._begin_released()
 
     async def _ask(self, path: str) -> None:
         """Ask the responsible node whether it has shipped a path, because its report may have been lost."""
@@ -227,6 +295,8 @@ class WriteBackScheduler:
                 return
             if 0 < generation <= register.archived:
                 return  # it was shipped while the queue was read
+            if self._shipper.barriers.has_no_place(path, register):
+                return
             if await self._is_under_way(path, register, is_ours):
                 self._waits_since_s[path] = self._clock.monotonic_s()
                 return
@@ -234,6 +304,8 @@ class WriteBackScheduler:
             shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left, trusts_record=True)
             if shipped is not None and shipped.generation < generation:
                 await self._resolve_if_abandoned(path, generation)
+        except HeldBack:
+            self._again.pop(path, None)
         except Exception as error:  # a failure of one path must not block the others
             self.failures += 1
             if not isinstance(error, AmberioError):
@@ -254,7 +326,7 @@ class WriteBackScheduler:
 
     async def await_other_node(self, path: str, head: Head) -> None:
         """Wait while another node is about to ship a large head, because sending it from here too wastes the link."""
-        while head.stored_bytes > SMALL_BYTES:
+        while max(head.stored_bytes, head.queued_bytes) > SMALL_BYTES:
             register = await self._store.registers.read_or_bypass(path)
             if not register.waits_for_origin or register.generation != head.generation:
                 return

@@ -1,14 +1,15 @@
 """This node's replica of the index. Spec: Read, Note, Publish and Store of Cache.tla.
 
-Each step runs as a whole on the cache's thread, so no reader sees a change before it is durable. Only the entries of
+Each action runs as a whole on the cache's thread, so no reader sees a change before it is durable. Only the entries of
 recently read keys are also kept on the event loop, which forgets them before it queues a change.
 """
 
 import math
+from bisect import insort
 from collections import OrderedDict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -41,6 +42,14 @@ ENTRY_MEMORY_BYTES: Final = 4096
 LACKING_MAX: Final = 1000
 WRITE_S: Final = 30.0
 """The time after which a replica no longer expects the response to a write, whose coordinator may have crashed."""
+
+
+class _Update(NamedTuple):
+    """An observation that has got its generation. `store` writes it, and returns `Published.lacking`."""
+
+    ranges: list[KeyRange]
+    is_overtaken: bool
+    store: Callable[[CacheFile], list[KeyRange]]
 
 
 class IndexReplica:
@@ -77,7 +86,7 @@ class IndexReplica:
         if isinstance(known, Entry):
             entry, found = known, self._report(call, known)
         else:
-            entry, found = await self._store.on_thread(lambda: self._store.with_file(load, (entry, found)))
+            entry, found = await self._store.steps.query(lambda: self._store.with_file(load, (entry, found)))
         if entry and self._recent.get(name) is known:
             self._recent[name] = entry
             self._store.count_use(Name(origin_id, entry.start.encode()))
@@ -93,7 +102,7 @@ class IndexReplica:
             self._trace.emit_parts("Read", call.origin_id, states(used, UNKNOWN), **fields)
             return found
 
-        return await self._store.on_thread(partial(self._store.with_file, scan, Scan({}, [call.query.keys])))
+        return await self._store.steps.alone(partial(self._store.with_file, scan, Scan({}, [call.query.keys])))
 
     async def note(self, call: TakeNote) -> Note:
         """Return a note of this replica's state and time. The age of an entry is counted from its note."""
@@ -108,11 +117,11 @@ class IndexReplica:
                 self._writes |= {(call.origin_id, key): now.monotonic_s for key in keys}
             return now
 
-        return await self._store.on_thread(note)
+        return await self._store.steps.query(note)
 
     async def abandon_write(self, call: AbandonWrite) -> None:
         """Accept the responses to background requests again for the keys of a write that has failed."""
-        await self._store.on_thread(partial(self._end_writes, call.origin_id, call.keys))
+        await self._store.steps.alone(partial(self._end_writes, call.origin_id, call.keys))
 
     async def doubts(self, call: FindDoubts) -> Doubts:
         """Compare a page from an origin's snapshot with this replica's entries, and return what may be outdated in it.
@@ -131,7 +140,7 @@ class IndexReplica:
             has_changed = any(call.query.keys.overlaps(keys) for _, keys in changes)
             return self._store.with_file(compare, Doubts(has_unnamed=has_changed))
 
-        return await self._store.on_thread(find)
+        return await self._store.steps.alone(find)
 
     async def publish(self, call: Publish) -> Published:
         """Store an observation. Where it may be outdated, only remove what contradicts it.
@@ -142,7 +151,8 @@ class IndexReplica:
         results: list[Published] = []
         for part in call.observation.in_parts(self._step_keys):
             self._forget_recent(call.origin_id, [*part.facts, *map(below, part.folders)])
-            published = self._store.on_thread(partial(self._publish, replace(call, observation=part)))
+            size_bytes = ENTRY_MEMORY_BYTES * (len(part.facts) + len(part.folders))
+            published = self._store.steps.change(self._publish_all, replace(call, observation=part), size_bytes)
             self._store.put({})  # This evicts down to the limit.
             results.append(await published)
         lacking = [keys for each in results for keys in each.lacking][:LACKING_MAX]
@@ -161,7 +171,7 @@ class IndexReplica:
                 IndexTable(file, call.origin_id).suspect(call.keys)
 
         self._forget_recent(call.origin_id, ranges)
-        marked = self._store.on_thread(partial(self._store.with_file, mark, None))
+        marked = self._store.steps.alone(partial(self._store.with_file, mark, None))
         self._store.put({})
         await marked
         if self._store.has_outdated_file:
@@ -184,7 +194,7 @@ class IndexReplica:
             self._store.with_file(isolate, None)
 
         if not call.with_pages:
-            await self._store.on_thread(overtake_and_isolate)
+            await self._store.steps.alone(overtake_and_isolate)
         dropped_bytes = await self._store.drop(origin_id, prefix, with_pages=call.with_pages)
         self._forget_recent(origin_id, [keys])
         return dropped_bytes
@@ -224,7 +234,24 @@ class IndexReplica:
         """Return this replica's current state and time, from which the age of its entries follows."""
         return Note(term, self._process, self._generations.latest, self._clock.monotonic_s(), self._clock.now_ms())
 
-    def _publish(self, call: Publish) -> Published:
+    def _publish_all(self, calls: Sequence[Publish]) -> list[Published]:
+        return [result for together in _in_disjoint_runs(calls) for result in self._publish(together)]
+
+    def _publish(self, calls: Sequence[Publish]) -> list[Published]:
+        """Store some observations of different keys in one transaction."""
+        updates = [self._begin_update(call) for call in calls]
+
+        def store(file: CacheFile) -> list[list[KeyRange]]:
+            with file.changing_entries():
+                return [update.store(file) for update in updates]
+
+        lacking = self._store.with_file(store, [list[KeyRange]() for _ in calls])
+        if is_stored := not self._store.has_outdated_file:
+            for call, update in zip(calls, updates, strict=True):
+                self._trace.emit("Store", call.origin_id, update.ranges, request=call.request)
+        return [Published(is_stored, keys, update.is_overtaken) for keys, update in zip(lacking, updates, strict=True)]
+
+    def _begin_update(self, call: Publish) -> _Update:
         origin_id, seen, note, process = call.origin_id, call.observation, call.note, self._process
         if note and (note.process != process or not self._generations.remembers(note)):
             note = None
@@ -246,30 +273,26 @@ class IndexReplica:
 
         def store(file: CacheFile) -> list[KeyRange]:
             table, lacking, is_list = IndexTable(file, origin_id), list[KeyRange](), seen.source == "list"
-            with file.changing_entries():
-                if note:
-                    table.install([fact for fact, installs in pieces if installs], note, is_list=is_list)
-                for fact in (fact for fact, installs in pieces if not installs):
-                    lacking += map(only, table.reconcile(fact, is_list=is_list))
-                if seen.is_exclusive:
-                    table.forget_covered_folders(seen.facts)
-                else:
-                    table.forget_folders(seen.facts)
-                for folder in map(below, seen.folders):
-                    # Any absence may hide the object for which the origin has listed the folder.
-                    if not seen.is_exclusive and table.has_only_absences(folder):
-                        table.discard(folder)
-                        lacking.append(folder)
-                    if note and not first_overlap(folder, changed):
-                        table.add_folder(folder.start, note)
-                covered = union((*ranges, *map(below, seen.folders)))
-                table.suspect([each.start for each in suspected if is_within(each.start, covered)])
+            if note:
+                table.install([fact for fact, installs in pieces if installs], note, is_list=is_list)
+            for fact in (fact for fact, installs in pieces if not installs):
+                lacking += map(only, table.reconcile(fact, is_list=is_list))
+            if seen.is_exclusive:
+                table.forget_covered_folders(seen.facts)
+            else:
+                table.forget_folders(seen.facts)
+            for folder in map(below, seen.folders):
+                # Any absence may hide the object for which the origin has listed the folder.
+                if not seen.is_exclusive and table.has_only_absences(folder):
+                    table.discard(folder)
+                    lacking.append(folder)
+                if note and not first_overlap(folder, changed):
+                    table.add_folder(folder.start, note)
+            covered = union((*ranges, *map(below, seen.folders)))
+            table.suspect([each.start for each in suspected if is_within(each.start, covered)])
             return lacking[:LACKING_MAX]
 
-        lacking = self._store.with_file(store, list[KeyRange]())
-        if is_stored := not self._store.has_outdated_file:
-            self._trace.emit("Store", origin_id, ranges, request=call.request)
-        return Published(is_stored, lacking, is_overtaken)
+        return _Update(ranges, is_overtaken, store)
 
     def _changed_since(self, note: Note, call: Publish) -> list[KeyRange]:
         """Return the ranges in which another response may be newer than the call's observation, in order.
@@ -279,3 +302,17 @@ class IndexReplica:
         folders, facts = self._generations.since(note, call.origin_id, "folder"), call.observation.facts
         denied = (each for each in folders if is_covered(each, facts))
         return union((*self._generations.since(note, call.origin_id, "fact"), *denied))
+
+
+def _in_disjoint_runs(calls: Sequence[Publish]) -> Iterator[list[Publish]]:
+    """Yield consecutive calls that have no key in common. In the spec, a key is stored before its next Publish."""
+    run, taken = list[Publish](), list[KeyRange]()
+    for call in calls:
+        ranges = union((*call.observation.facts, *map(below, call.observation.folders)))
+        if any(first_overlap(keys, taken) for keys in ranges):
+            yield run
+            run, taken = [], []
+        run.append(call)
+        for keys in ranges:
+            insort(taken, keys, key=lambda each: each.start)
+    yield run

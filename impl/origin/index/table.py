@@ -75,12 +75,19 @@ class IndexTable:
         """
         new = {fact.start: installed(fact, note, None, is_list=is_list) for fact in facts}
         by_start = {fact.start: fact for fact in facts}
-        for old in (old for keys in union(facts) for old in self._isolated(keys)):
-            if fact := by_start.get(old.start):
-                new[old.start] = installed(fact, note, old, is_list=is_list)
-            if not fact or old.stop > fact.stop or not new[old.start].description.implies(old.description):
-                self._delete(old)
-        self._put(*new.values())
+        outside: list[Entry] = []
+        for keys in union(facts):
+            self._put(*outside)  # The next range may begin in one of them.
+            outside = []
+            for whole in self._touching(keys):
+                old = whole.within(max(whole.start, keys.start), min(whole.stop, keys.stop))
+                ends = (whole.start, old.start), (old.stop, whole.stop)
+                outside += (whole.within(start, stop) for start, stop in ends if start < stop)
+                if fact := by_start.get(old.start):
+                    new[old.start] = installed(fact, note, old, is_list=is_list)
+                if not fact or old.stop > fact.stop or not new[old.start].description.implies(old.description):
+                    self._delete(old)
+        self._put(*outside, *new.values())
 
     def reconcile(self, fact: Fact, *, is_list: bool) -> list[str]:
         """Remove whatever contradicts a fact of unknown order. Return the keys that now lack the fact's state."""
@@ -162,6 +169,12 @@ class IndexTable:
             return (same,)
         self.split(keys)
         return self._starting_in(keys)
+
+    def _touching(self, keys: KeyRange) -> Iterator[Entry]:
+        """Yield the whole entries that contain any of these keys, in order. The caller may change them."""
+        if first := self.get(keys.start):
+            yield first
+        yield from self._starting_in(KeyRange(first.stop if first else keys.start, keys.stop))
 
     def _starting_in(self, keys: KeyRange, kind: str = ENTRY) -> Iterator[Entry]:
         return map(_decode, self._file.entries(self._name(keys.start, kind), keys.stop.encode()))

@@ -205,6 +205,15 @@ class Blocks:
             self._trace.fetched(call.body, start, pages)
             await self._store.put_behind({self._name(call.body, start): pages})
 
+    async def rename(self, extent: Name, body: Body, span: range) -> bool:
+        """Make an extent of the store the pages `span` of a body, and return whether that was possible."""
+        if self._trace.is_on:  # Only the trace needs the bytes.
+            content = (await self._store.read(extent, len(span), is_hit=False)).get(extent, b"")
+            if len(content) != len(span):
+                return False
+            self._trace.fetched(body, span.start, content)
+        return await self._store.rename(extent, self._name(body, span.start), span.stop)
+
     async def drop(self, call: DropPages) -> None:
         """Discard the call's pages, once those that have just arrived are in the store."""
         names = self._names(call.body, call.start, call.stop)

@@ -1,6 +1,7 @@
 """The calls between the caches of nodes, and their transport. A call to the node itself is a plain function call."""
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Generic, Literal, TypeVar, cast
@@ -9,6 +10,7 @@ import msgspec
 
 from impl.base import errors
 from impl.base.errors import AmberioError, OriginError, OriginReply, OriginUnavailable
+from impl.base.model import Rank
 from impl.base.request_scope import ClientWatch
 from impl.base.s3_errors import Pairs
 from impl.cluster import wire
@@ -146,6 +148,8 @@ class OriginLag(msgspec.Struct, frozen=True):
     """
     is_fence_unchecked: bool = False
     """Whether the node has been unable to read the origin's fence since its start."""
+    held_back: dict[str, int] = {}
+    """The number of the node's changes that wait for a quarantined object, by the path of that object."""
 
 
 class NodeReport(msgspec.Struct, frozen=True):
@@ -170,16 +174,25 @@ class BarrierState(msgspec.Struct, frozen=True):
     """A node's response to a `Barrier`.
 
     Attributes:
-        is_passed: Whether the writes that the node had queued at the barrier's first call have been shipped.
-        quarantined: A needed path that the origin refuses, so that the barrier cannot be passed, or "".
-        overtaken: Once the barrier is passed, a checksum of the queued deletions whose objects were never shipped.
-        shipped: Once the barrier is passed, the number of the node's shipments since its start.
+        stamp: A stamp above those of all writes that the node has accepted.
+        oldest: A stamp below which none of the writes in question is queued, or None if there are none.
+        path: The object that has that stamp, or "". In a drain, a quarantined object that it needs takes precedence.
+        is_quarantined: Whether that object is quarantined.
+        unknown_slots: The node's slots about which the response says nothing.
+        shipped: The number of the node's shipments since its start.
     """
 
-    is_passed: bool
-    quarantined: str = ""
-    overtaken: int = 0
+    stamp: int
+    oldest: int | None = None
+    path: str = ""
+    is_quarantined: bool = False
+    unknown_slots: list[int] = []
     shipped: int = 0
+
+    @property
+    def bound(self) -> float:
+        """The highest barrier that the node has passed."""
+        return math.inf if self.oldest is None else self.oldest
 
 
 class NodeBacklog(msgspec.Struct, frozen=True):
@@ -433,6 +446,15 @@ class TakeProvisional(_Call, frozen=True):
     name: Key
 
 
+class RenameProvisional(_Call, frozen=True):
+    """A call that makes an item of `PutProvisional` the pages [start, stop) of a body. The response is its success."""
+
+    name: Key
+    body: Body
+    start: int
+    stop: int
+
+
 class DropProvisional(_Call, frozen=True):
     """A call that removes all items of `PutProvisional` whose names have a prefix."""
 
@@ -470,15 +492,19 @@ class Report(_Call, frozen=True):
 
 
 class Barrier(_Call, frozen=True):
-    """A call that asks whether all writes are shipped that a node had queued when it first received `token`.
+    """A call for a node's stamp, and for its oldest queued write. The response is `BarrierState`.
 
-    The response is `BarrierState`. `Backlogs.drain` repeats the call until it passes, and explains the other fields.
+    Attributes:
+        bucket: The bucket of the writes, or None for all.
+        rank: The lowest rank of the writes, or None if only the stamp is wanted.
+        stamp: The caller's highest barrier. The node gives later writes no lower stamp.
+        needed: None if quarantined writes count as queued. Otherwise see `Backlogs.drain`.
     """
 
-    token: str
-    bucket: str
-    needed: tuple[str, ...]
-    with_removals: bool = False
+    bucket: str | None
+    rank: Rank | None
+    stamp: int
+    needed: tuple[str, ...] | None = None
 
 
 class ListBacklog(_Call, frozen=True):
@@ -486,14 +512,30 @@ class ListBacklog(_Call, frozen=True):
 
 
 class ListShipments(_Call, frozen=True):
-    """A call for a node's running shipments. The response is `Shipments`."""
+    """A call for a node's running and abandoned shipments. The response is `Shipments`."""
+
+    with_unfinalized: bool = False
 
 
 class Shipments(msgspec.Struct, frozen=True):
-    """The generation of each path that a node is shipping, and the ids of the origins to which it makes progress."""
+    """The requests of a node that may still reach an origin.
+
+    Attributes:
+        generations: The generation of each path that the node is shipping.
+        moving: The ids of the origins to which the node makes progress.
+        abandoned: The oldest generation of each path for which a request got no response, and may still arrive.
+        has_unknown: Whether requests may arrive that `abandoned` lacks, as after a crash.
+        peers: The nodes that may have read a head from this node recently enough for its request to arrive.
+        has_reversible: Whether a late request could undo one of the node's shipped heads. This is determined only if
+            the call has `with_unfinalized`.
+    """
 
     generations: dict[str, int]
     moving: tuple[str, ...]
+    abandoned: dict[str, int]
+    has_unknown: bool
+    peers: list[str]
+    has_reversible: bool
 
 
 class AwaitTurn(_Call, frozen=True):
@@ -568,12 +610,12 @@ class ReportPin(_Call, frozen=True):
 
 HolderCall = PollPin | Inspect | HoldBlock | ReleaseBlocks | FindParts
 PinCall = HolderCall | ReportPin
-ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
+ProvisionalCall = PutProvisional | TakeProvisional | RenameProvisional | DropProvisional
 PagesCall = ReadPages | PeekPages | DropPages | PutPages | ProvisionalCall
 ReplicaCall = ReadPage | TakeNote | AbandonWrite | FindDoubts | Publish | Suspect
 CacheCall = Lookup | Refresh | ReadEntry | ReplicaCall | HasPages | PagesCall
 OriginCall = CacheCall | PinCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments | AwaitTurn
-_LongCall = Lookup | Refresh | LookUpPath | ReadPages | Drop | Report | Barrier | PinCall
+_LongCall = Lookup | Refresh | LookUpPath | ReadPages | Drop | Report | PinCall
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode
 
@@ -686,11 +728,13 @@ class NodeCalls(Generic[Call]):
             except AmberioError as error:
                 failures[node] = str(error)
 
-        await asyncio.gather(*map(ask, calls))
+        await (ask(*calls) if len(calls) == 1 else asyncio.gather(*map(ask, calls)))
         return responses, failures
 
     async def ask_most(self, calls: Mapping[str, Call], response_type: type[T], needed: int) -> dict[str, T]:
         """Send each node its call, and return the responses by node id. `responses` says how long this waits."""
+        if needed and calls.keys() == {self.node_id}:
+            return (await self.ask_each(calls, response_type))[0]
         return {node: response async for node, response in self.responses(calls, response_type, needed)}
 
     async def responses(

@@ -27,13 +27,18 @@ class PageTrace:
         self._node_id = node_id
         self._page_bytes = page_bytes
 
+    @property
+    def is_on(self) -> bool:
+        """Whether events are written."""
+        return self._tracer.is_complete
+
     def fetched(self, body: Body, start: int, content: bytes | memoryview, exchange: str = "") -> None:
         """Emit Fetch events for pages that enter the cache. Call this before they are stored or served.
 
         The events are flushed, because the pages may outlive this process. `exchange` is the id of the request to the
         origin that brought them, or "".
         """
-        if not self._tracer.is_complete:
+        if not self.is_on:
             return
         for region, places in self._by_region(body, start, content):
             fetch = events.Fetch(
@@ -50,7 +55,7 @@ class PageTrace:
 
     def sent(self, body: Body, start: int, content: bytes) -> None:
         """Emit Send events for the pages, beginning at the offset `start`, from which a reader is served."""
-        if self._tracer.is_complete:
+        if self.is_on:
             for region, places in self._by_region(body, start, content):
                 self._tracer.emit(events.Send(region=region, version=body.version, places=places))
 

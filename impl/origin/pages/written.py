@@ -3,11 +3,15 @@
 Pages are named by their object's ETag, which is known only when the origin has confirmed the object. A part does not
 even know its offset until then. So a body is cached in two steps:
 
-1. While the body streams to the origin, it is cut into *chunks*, which are spread over the nodes' caches under
-   *provisional* names. These names contain a random token, so two bodies never share one. When the origin confirms a
-   part, a *receipt* with the part's size and token is cached under its upload, its number and the returned ETag.
-2. When the origin confirms the object, its chunks are moved into pages (spec: Fetch of Pages.tla), one by one and in
-   order. So the object needs its space only once, and its end is the last to be evicted.
+1. While the body streams to the origin, it is cut into *chunks*, which are cached under *provisional* names. These
+   names contain a random token, so two bodies never share one. When the origin confirms a part, a *receipt* with the
+   part's size and token is cached under its upload, its number and the returned ETag.
+2. When the origin confirms the object, its chunks become pages (spec: Fetch of Pages.tla), one by one and in order. So
+   the object needs its space only once, and its end is the last to be evicted.
+
+A chunk is only renamed in the second step if it consists of whole pages, and is on the node that caches them. So chunks
+are cut and placed by the offset that their part will have if all earlier parts have the same size, as is usual. The
+other chunks are read and written again: those of a page that two parts share, and those of a wrongly guessed offset.
 
 A PUT of up to one block stays in memory, and skips the first step.
 
@@ -17,7 +21,9 @@ reach the write, and for which the write waits only briefly.
 """
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
@@ -25,11 +31,12 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from impl.base.environment import Random
-from impl.base.errors import ReplacedMeanwhile
+from impl.base.errors import AmberioError, ReplacedMeanwhile
 from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
 from impl.origin.disk.file import Name
 from impl.origin.disk.store import CacheStore
+from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import (
     Body,
     DropProvisional,
@@ -37,6 +44,7 @@ from impl.origin.pages.calls import (
     PagesRead,
     ProvisionalCall,
     PutProvisional,
+    RenameProvisional,
     TakeProvisional,
 )
 from impl.origin.pages.pages import Pages
@@ -50,6 +58,8 @@ TASKS_MAX: Final = 256
 """The maximum number of background tasks. Work beyond that is skipped."""
 MOVES_MAX: Final = 4
 """The maximum number of chunks that a node holds in memory to move them into pages."""
+UPLOADS_MAX: Final = 1024
+"""The maximum number of multipart uploads for which a node remembers the part size."""
 RECEIPTS_CONCURRENCY: Final = 32
 CHUNKS_PER_BLOCK: Final = 4
 UNBUDGETED_BYTES_MAX: Final = 256 * 1024
@@ -57,31 +67,40 @@ UNBUDGETED_BYTES_MAX: Final = 256 * 1024
 
 
 class _Receipt(NamedTuple):
-    """The size of a body, and the token in the names of its chunks."""
+    """The size of a body, its expected offset in its object, and the token in the names of its chunks."""
 
     size_bytes: int
+    expected_offset: int
     token: str
 
     def encoded(self) -> bytes:
         """Return the receipt in a fixed length. The store would append the excess of a longer one to an earlier one."""
-        return f"{self.size_bytes:016x}{self.token}".encode()
+        return f"{self.size_bytes:016x}{self.expected_offset:016x}{self.token}".encode()
 
     @classmethod
     def decoded(cls, content: bytes) -> "_Receipt | None":
-        return cls(int(content[:16], 16), content[16:].decode()) if content else None
+        return cls(int(content[:16], 16), int(content[16:32], 16), content[32:].decode()) if content else None
+
+
+class _Item(NamedTuple):
+    """The name of a provisional item, and the partition whose preferred node caches it."""
+
+    name: Key
+    partition: int
 
 
 class ProvisionalItems:
     """The chunks and receipts in the caches of all nodes, and the background tasks that work on them."""
 
-    def __init__(self, pages: Pages, store: CacheStore) -> None:
+    def __init__(self, pages: Pages, blocks: Blocks, store: CacheStore) -> None:
         self.pages = pages
         self._calls = pages.calls
+        self._blocks = blocks
         self._store = store
         self._tasks: set[asyncio.Task[None]] = set()
         self._moving = asyncio.Semaphore(MOVES_MAX)
 
-    async def respond(self, call: ProvisionalCall) -> PagesRead | None:
+    async def respond(self, call: ProvisionalCall) -> PagesRead | bool | None:
         """Execute a call about this node's provisional items."""
         match call:
             case PutProvisional():
@@ -89,6 +108,8 @@ class ProvisionalItems:
             case TakeProvisional():
                 content = await self._store.take(_stored(call.name), self.pages.block_bytes)
                 return PagesRead(content, is_hit=bool(content))
+            case RenameProvisional():
+                return await self._blocks.rename(_stored(call.name), call.body, range(call.start, call.stop))
             case DropProvisional():
                 await self._store.drop(_stored(call.prefix).origin, call.prefix.key, with_pages=True)
         return None
@@ -102,31 +123,58 @@ class ProvisionalItems:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def chunk_bytes(self, size_bytes: int) -> int:
-        """Return the size of the chunks of a body. Those of a large body are small, to save memory."""
-        block_bytes = self.pages.block_bytes
-        return block_bytes if size_bytes <= block_bytes else block_bytes // CHUNKS_PER_BLOCK
+    def spans(self, receipt: _Receipt) -> Iterator[range]:
+        """Yield the offsets of each chunk in its body. The chunks of a large body are small, to save memory.
 
-    async def move(self, upload: Key, placed: Iterable[tuple[int, _Receipt]], body: Body) -> None:
-        """Move the chunks of some receipts into pages. Each receipt comes with its offset in `body`."""
-        begun, stop = b"", 0  # the start of the page in which the last chunk ended, and the offset of that end
+        At the expected offset, each chunk is either whole pages of one block, or a part of one page.
+        """
+        page_bytes, block_bytes = self.pages.page_bytes, self.pages.block_bytes
+        chunk_bytes = block_bytes if receipt.size_bytes <= block_bytes else block_bytes // CHUNKS_PER_BLOCK
+        chunk_bytes += -chunk_bytes % page_bytes
+        at = offset = receipt.expected_offset
+        end = offset + receipt.size_bytes
+        while at < end:
+            step_bytes = page_bytes if at % page_bytes else chunk_bytes
+            cuts = (at - at % step_bytes + step_bytes, at - at % block_bytes + block_bytes, end - end % page_bytes, end)
+            start, at = at, min(cut for cut in cuts if cut > at)
+            yield range(start - offset, at - offset)
+
+    def chunk(self, key: Key, upload_id: str, receipt: _Receipt, at: int) -> _Item:
+        """Return the chunk that begins at an offset of its body. It is cached where its block is expected to be."""
+        block = (receipt.expected_offset + at) // self.pages.block_bytes
+        return _Item(_below(key, upload_id, receipt.token, at), partition_of(key.origin_id, key.key, block))
+
+    async def move(self, key: Key, upload_id: str, placed: Iterable[tuple[int, _Receipt]], body: Body) -> None:
+        """Turn the chunks of some receipts into pages. Each receipt comes with its offset in `body`."""
+        begun, stop = b"", 0  # the start of the page in which the last copied chunk ended, and the offset of that end
         for offset, receipt in placed:
-            for at in range(0, receipt.size_bytes, self.chunk_bytes(receipt.size_bytes)):
+            for span in self.spans(receipt):
+                chunk = self.chunk(key, upload_id, receipt, at := span.start)
+                if await self.rename(RenameProvisional(chunk.name, body, offset + at, offset + span.stop)):
+                    continue
                 async with self._moving:
-                    content = await self.take(_below(upload, receipt.token, at))
+                    content = await self.take(chunk)
                     content, stop = (begun if stop == offset + at else b"") + content, offset + at + len(content)
                     await self.pages.put(body, stop - len(content), content)
                     begun = content[max(len(content) - stop % self.pages.page_bytes, 0) :]
                     del content  # before the wait for the next turn
 
-    async def put(self, name: Key, content: bytes) -> None:
-        """Cache an item on one node."""
-        nodes = self._calls.by_preference(partition_of(name.origin_id, name.key))
-        await self._calls.ask_first(nodes, PutProvisional(name, content), type(None))
+    async def rename(self, call: RenameProvisional) -> bool:
+        """Rename a chunk if it is whole pages of one block, and on that block's node. Return whether that was done."""
+        is_in_block = call.start // self.pages.block_bytes == (call.stop - 1) // self.pages.block_bytes
+        if is_in_block and self._blocks.is_aligned(call.body, range(call.start, call.stop)):
+            with suppress(AmberioError):
+                return await self._calls.ask_first(self.pages.nodes_for(call.body, call.start), call, bool)
+        return False
 
-    async def take(self, name: Key) -> bytes:
+    async def put(self, item: _Item, content: bytes) -> None:
+        """Cache an item on one node."""
+        nodes = self._calls.by_preference(item.partition)
+        await self._calls.ask_first(nodes, PutProvisional(item.name, content), type(None))
+
+    async def take(self, item: _Item) -> bytes:
         """Remove an item and return its content, or b"" if it is not found."""
-        return await self._calls.search(partition_of(name.origin_id, name.key), TakeProvisional(name))
+        return await self._calls.search(item.partition, TakeProvisional(item.name))
 
     async def drop(self, prefix: Key) -> None:
         """Remove all items whose names have a prefix, from the nodes that respond."""
@@ -140,10 +188,19 @@ class WrittenPages:
         self._items = items
         self._origins = origins
         self._random = random
+        self._part_bytes: OrderedDict[Key, int] = OrderedDict()
+        """The size of the largest part that this node has seen of each recent upload. The last is often smaller."""
 
-    def begin(self, key: Key, size_bytes: int, upload_id: str = "") -> "WrittenBody":
-        """Return the collector for a PUT, or for a part if `upload_id` is given. The caller must close it."""
-        return WrittenBody(self._items, key, upload_id, _Receipt(size_bytes, self._random.token()))
+    def begin(self, key: Key, size_bytes: int, upload_id: str = "", number: int = 1) -> "WrittenBody":
+        """Return the collector for a PUT, or for the part `number` of an upload. The caller must close it."""
+        upload = _below(key, upload_id)
+        part_bytes = max(size_bytes, self._part_bytes.pop(upload, 0))
+        if upload_id:
+            self._part_bytes[upload] = part_bytes
+        if len(self._part_bytes) > UPLOADS_MAX:
+            self._part_bytes.popitem(last=False)
+        receipt = _Receipt(size_bytes, (number - 1) * part_bytes, self._random.token())
+        return WrittenBody(self._items, key, upload_id, receipt)
 
     async def complete(self, key: Key, upload_id: str, parts: Sequence[tuple[int, str]], etag: str) -> None:
         """Cache the object that a multipart upload has become, and free the space of all its parts.
@@ -152,14 +209,15 @@ class WrittenPages:
         A large object may still be on its way into the cache when this method returns.
         """
         upload, receipts = _below(key, upload_id), list[_Receipt | None]()
+        self._part_bytes.pop(upload, None)
 
         async def assemble() -> None:
             for at in range(0, len(parts), RECEIPTS_CONCURRENCY):
-                names = (_below(upload, *part) for part in parts[at : at + RECEIPTS_CONCURRENCY])
-                receipts.extend(map(_Receipt.decoded, await asyncio.gather(*map(self._items.take, names))))
+                items = (_receipt_item(upload, *part) for part in parts[at : at + RECEIPTS_CONCURRENCY])
+                receipts.extend(map(_Receipt.decoded, await asyncio.gather(*map(self._items.take, items))))
             if any(receipts):  # otherwise this may be a retry, and the first attempt may still need the chunks
                 size_bytes = _size_of(receipts) if all(receipts) else await self._size_at_origin(key, etag)
-                await self._items.move(upload, _placed(receipts, size_bytes), _body_of(key, etag, size_bytes))
+                await self._items.move(key, upload_id, _placed(receipts, size_bytes), _body_of(key, etag, size_bytes))
                 await self._items.drop(upload)
 
         if task := self._items.start(assemble()):
@@ -168,7 +226,8 @@ class WrittenPages:
 
     def discard(self, key: Key, upload_id: str) -> None:
         """Free the space of all parts of a multipart upload, in the background."""
-        self._items.start(self._items.drop(_below(key, upload_id)))
+        self._part_bytes.pop(upload := _below(key, upload_id), None)
+        self._items.start(self._items.drop(upload))
 
     async def _size_at_origin(self, key: Key, etag: str) -> int:
         """Return the size of a key's object. Raises ReplacedMeanwhile if it has another ETag, and OriginError."""
@@ -189,10 +248,12 @@ class WrittenBody:
     def __init__(self, items: ProvisionalItems, key: Key, upload_id: str, receipt: _Receipt) -> None:
         self._items = items
         self._key = key
+        self._upload_id = upload_id
         self._upload = _below(key, upload_id)
         self._receipt = receipt
-        self._chunk_bytes = items.chunk_bytes(receipt.size_bytes)
-        self._stays_in_memory = not upload_id and receipt.size_bytes <= self._chunk_bytes
+        self._stays_in_memory = not upload_id and receipt.size_bytes <= items.pages.block_bytes
+        self._spans = iter([range(receipt.size_bytes)]) if self._stays_in_memory else items.spans(receipt)
+        self._span = range(0)
         self._loan = items.pages.budget.loan(self._skip_chunk)
         self._pieces: list[bytes] | None = None
         self._added_bytes = 0
@@ -203,18 +264,19 @@ class WrittenBody:
     async def add(self, piece: bytes) -> None:
         """Collect the next bytes of the body."""
         while piece and not self._is_closed:
-            start = self._added_bytes - self._added_bytes % self._chunk_bytes
-            stop = min(start + self._chunk_bytes, self._receipt.size_bytes)
-            assert self._added_bytes < stop, "a body is never longer than its checked size"
-            if self._added_bytes == start:
-                has_memory = self._receipt.size_bytes <= UNBUDGETED_BYTES_MAX or self._loan.take_now(stop - start)
+            assert self._added_bytes < self._receipt.size_bytes, "a body is never longer than its checked size"
+            if self._added_bytes == self._span.stop:
+                self._span = next(self._spans)
+                has_memory = self._receipt.size_bytes <= UNBUDGETED_BYTES_MAX or self._loan.take_now(len(self._span))
                 self._pieces = [] if has_memory else None
+            stop = self._span.stop
             taken, piece = piece[: stop - self._added_bytes], piece[stop - self._added_bytes :]
             self._added_bytes += len(taken)
             if self._pieces is not None:
                 self._pieces.append(taken)
             if self._added_bytes == stop and not self._stays_in_memory:
-                await self._store_chunk(partial(self._items.put, _below(self._upload, self._receipt.token, start)))
+                chunk = self._items.chunk(self._key, self._upload_id, self._receipt, self._span.start)
+                await self._store_chunk(partial(self._items.put, chunk))
 
     async def confirm_object(self, etag: str) -> None:
         """Cache the body as an object, under the ETag that the origin has returned for it."""
@@ -224,11 +286,12 @@ class WrittenBody:
             await self._store_chunk(partial(self._items.pages.put, body, 0))
             await self._wait_for(self._storing)
         else:
-            await self._confirm(partial(self._items.move, self._upload, [(0, self._receipt)], body))
+            await self._confirm(partial(self._items.move, self._key, self._upload_id, [(0, self._receipt)], body))
 
     async def confirm_part(self, number: int, etag: str) -> None:
         """Keep the body for `WrittenPages.complete`, under the ETag that the origin has returned for it."""
-        await self._confirm(partial(self._items.put, _below(self._upload, number, etag), self._receipt.encoded()))
+        item = _receipt_item(self._upload, number, etag)
+        await self._confirm(partial(self._items.put, item, self._receipt.encoded()))
 
     def close(self) -> None:
         """Release the memory. Unless the body was confirmed, also free the space of its chunks, in the background."""
@@ -289,6 +352,11 @@ def _wait_s(size_bytes: int) -> float:
 
 def _body_of(key: Key, etag: str, size_bytes: int) -> Body:
     return Body(key.bucket, key.origin_id, key.key, etag, size_bytes)
+
+
+def _receipt_item(upload: Key, number: int, etag: str) -> _Item:
+    name = _below(upload, "receipt", number, etag)  # Earlier releases left receipts of another format without the word.
+    return _Item(name, partition_of(name.origin_id, name.key))
 
 
 def _below(name: Key, *segments: str | int) -> Key:

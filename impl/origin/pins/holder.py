@@ -62,7 +62,7 @@ class PinHolder:
                 nothing = calls.Holdings(call.keys.stop)
                 is_for_pin = call.maintainer is not None
                 arriving = self._cache.blocks.arriving(call.prefix.origin_id, call.keys) if is_for_pin else []
-                found = await self._store.on_thread(partial(self._store.with_file, inspect, nothing))
+                found = await self._store.steps.alone(partial(self._store.with_file, inspect, nothing))
                 return replace(found, extents=[*found.extents, *arriving])
             case calls.HoldBlock():
                 return await self._cache.blocks.hold(call)

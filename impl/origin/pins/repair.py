@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from impl.base.errors import AmberioError, NotReady, ReplacedMeanwhile
-from impl.origin.definition import is_reserved
+from impl.origin.definition import is_hidden
 from impl.origin.disk.file import held_size_bytes
 from impl.origin.pages.calls import HoldBlock, Key, PinCalls, PinReport, ReleaseBlocks
 from impl.origin.pins.sources import CurrentObject, Source
@@ -156,7 +156,7 @@ class Repair:
                 await self.source.refresh(lack.key)
         elif found.needs_lookup:
             async with turns:
-                found = await self.source.look_up(found)
+                found = await self.source.look_up(found, with_body=not survey.extents_of(found))
         if found is None or found.body is None:
             return
         lacking_bytes = survey.lacking_bytes(found, self.placement)  # The lookup may have shown a larger object.
@@ -207,4 +207,4 @@ def single_keys(survey: Survey, source: Source) -> list[str]:
 
 def is_addressable(source: Source, key: str) -> bool:
     """Return whether a client could name a key. No request is sent for any other."""
-    return bool(key) and not is_reserved(key) and not source.origin.may_mistake(key)
+    return bool(key) and not is_hidden(key) and not source.origin.may_mistake(key)

@@ -1,6 +1,7 @@
 """The part of pins that depends on the bucket's mode: which objects are current, and where their bytes come from."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Protocol
@@ -9,7 +10,7 @@ from msgspec.structs import replace
 
 from impl.base.environment import Clock
 from impl.base.errors import OriginConflict, ReplacedMeanwhile
-from impl.base.model import Head, inline_limit_bytes, version_path
+from impl.base.model import INLINE_BODY_BYTES_MAX, Head, inline_limit_bytes, version_path
 from impl.base.requester import in_background
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
@@ -88,8 +89,11 @@ class Source(Protocol):
         calls this method with its body as `fetched`. Clients are not delayed: a suspect key makes them ask the origin.
         """
 
-    async def look_up(self, found: CurrentObject) -> CurrentObject | None:
-        """Fetch the metadata of an object, and return the object as it is now, or None if it is gone or unknown."""
+    async def look_up(self, found: CurrentObject, *, with_body: bool) -> CurrentObject | None:
+        """Fetch the metadata of an object, and return the object as it is now, or None if it is gone or unknown.
+
+        If `with_body` is true, the same request brings the body of a small object into the page cache.
+        """
 
     async def read(self, found: CurrentObject, span: range) -> bytes:
         """Return one block of an object's `body`, from the cluster if possible, and otherwise from the origin."""
@@ -152,13 +156,9 @@ class SharedSource:
         await bucket.publish(exchange, observation_of(key, state))
         return None
 
-    async def look_up(self, found: CurrentObject) -> CurrentObject | None:
-        key = self._key(found.key)
-        wanted = (
-            Wanted(0, found.size_bytes, is_one_block=True)
-            if 0 < found.size_bytes <= self.bucket.pages.block_bytes
-            else None
-        )
+    async def look_up(self, found: CurrentObject, *, with_body: bool) -> CurrentObject | None:
+        key, is_one_block = self._key(found.key), 0 < found.size_bytes <= self.bucket.pages.block_bytes
+        wanted = Wanted(0, found.size_bytes, is_one_block=True) if with_body and is_one_block else None
         await self.bucket.lookups.refresh(Refresh(key, wanted, is_awaited=True))
         if (known := await self.bucket.index.get(key, ANY_AGE)) is None or known.description.etag is None:
             return None
@@ -226,8 +226,11 @@ class ExclusiveSource:
     async def refresh(self, key: str, fetched: Body | None = None) -> None:
         await self.list_origin(PageQuery(key, "", 1), 0)
 
-    async def look_up(self, found: CurrentObject) -> CurrentObject | None:
-        head = await self.tiering.lookup.listed(self.tier, path := self._path(found.key))
+    async def look_up(self, found: CurrentObject, *, with_body: bool) -> CurrentObject | None:
+        path, downloads = self._path(found.key), self.tier.monitor.link.downloads
+        body_bytes = found.size_bytes if with_body and found.size_bytes <= INLINE_BODY_BYTES_MAX else 0
+        async with downloads.admitted(body_bytes, is_background=True) if body_bytes else nullcontext():
+            head = await self.tiering.lookup.listed(self.tier, path, body_bytes)
         if head is None or head.deleted:
             return None
         if head.is_indexed:

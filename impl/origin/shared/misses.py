@@ -144,12 +144,14 @@ class Misses:
         if wanted is None or (found := self._first_range(key, wanted, blocks.page_bytes)) is None:
             yield None
             return
-        transfer = client.link.downloads.enqueue(found[1], is_background=is_background)
+        size_bytes = wanted.stop if wanted.is_one_block and wanted.stop else found[1]
+        transfer = client.link.downloads.enqueue(size_bytes, is_background=is_background)
         first = FirstBytes({} if wanted.is_one_block else {"range": f"bytes={found[0]}"}, transfer, blocks)
         try:
             with suppress(TimeoutError):
-                if is_background:
-                    await asyncio.wait_for(transfer.admitted.wait(), ADMISSION_S)
+                if is_background and not transfer.admitted.is_set():
+                    async with asyncio.timeout(ADMISSION_S):
+                        await transfer.admitted.wait()
             yield first if transfer.admitted.is_set() or not is_background else None
         finally:
             if not first.is_adopted:

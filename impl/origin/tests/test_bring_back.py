@@ -65,6 +65,9 @@ class Register:
     async def head(self, path: str) -> Head | None:
         return self.head_now
 
+    async def protect_reserved(self, path: str, change: Change) -> None:
+        """Do nothing, in place of the writer, because the path is not reserved."""
+
 
 class Bodies:
     """A body store that reads from a simulated origin, and records the parts that it stores in `on_disk`."""

@@ -3,6 +3,9 @@
 import asyncio
 import random
 import resource
+import threading
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import apsw
@@ -17,7 +20,8 @@ from impl.config.schema import GIB, KIB, MIB
 from impl.origin.disk import file as cache_file
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name
-from impl.origin.disk.pins import ChangeLog
+from impl.origin.disk.pins import ChangeLog, PinSpace, Reservation
+from impl.origin.disk.steps import STEP_BYTES_MAX, Steps
 from impl.origin.disk.store import CacheStore
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
@@ -89,11 +93,57 @@ def test_pages_are_kept_once_however_they_overlap_and_damage_costs_only_a_refill
     assert rig.disk_bytes() <= rig.file.used_bytes + rig.file.spare_bytes <= 1.2 * len(CONTENT)
 
 
+def test_an_extent_is_renamed_with_its_file_unless_it_is_damaged_or_would_overlap_another() -> None:
+    rig, stop = Rig(), PAGE_BYTES + len(CONTENT)
+    to, taken = Name("other", b"k", "v", PAGE_BYTES), Name("other", b"k", "w", PAGE_BYTES)
+    rig.file.change({BODY: CONTENT, taken.at(2 * PAGE_BYTES): bytes(PAGE_BYTES)}, {}, GIB)
+    files = rig.files()
+    assert not rig.file.rename(BODY, taken, stop) and not rig.file.rename(BODY, to, stop + 1)
+    assert rig.file.rename(BODY, to, stop) and rig.files() == files
+    assert (rig.file.read(BODY, stop), rig.file.read(to, stop)) == ({}, {to: CONTENT})
+    assert rig.file.usage(BODY.origin).cached_bytes == 0
+    rig.connection.execute("update contents set checksum = 0")
+    assert not rig.file.rename(to, BODY, len(CONTENT))
+
+
 def test_an_extent_that_cannot_be_written_is_reported_and_costs_nothing_else() -> None:
     file, other = Rig(space_bytes=MIB).file, BODY._replace(key=b"other")
     file.change({BODY: CONTENT, other: CONTENT}, {}, GIB)
     assert file.trouble and file.used_bytes < MIB
     assert file.read(BODY, len(CONTENT)) and not file.read(other, len(CONTENT))
+
+
+@pytest.mark.parametrize("cached", ["value", "zeroblob(length)"])
+def test_a_held_block_has_the_given_bytes_even_if_its_cached_row_is_corrupt(cached: str) -> None:
+    rig, block = Rig(), CONTENT[:100]
+    rig.file.pins = PinSpace({}, MIB, MIB)
+    rig.file.reserve("bucket", [Reservation("bucket", "origin", "", MIB)])
+    rig.file.change({BODY: block}, {}, GIB)
+    rig.connection.execute(f"update contents set value = (select {cached} from items)")
+    assert rig.file.hold([(BODY, block)]) == [""]
+    rig.file.change({}, {}, 0)
+    assert rig.file.read(BODY, len(block)) == {BODY: block}
+
+
+def test_a_step_is_bounded_and_no_job_overtakes_a_change_or_a_job_that_runs_alone() -> None:
+    steps, is_queued, ran = Steps(), threading.Event(), list[str]()
+
+    def change(names: Sequence[str]) -> Sequence[str]:
+        ran.append("".join(names))
+        return names
+
+    async def run() -> None:
+        steps.alone(is_queued.wait)
+        steps.change(change, "a", 0).cancel()
+        steps.query(partial(ran.append, "query"))
+        steps.change(change, "b", 0)
+        steps.alone(partial(ran.append, "alone"))
+        results = [steps.change(change, name, STEP_BYTES_MAX // 2) for name in "cde"]
+        is_queued.set()
+        assert await asyncio.gather(*results) == [*"cde"]
+
+    asyncio.run(run())
+    assert ran == ["ab", "query", "alone", "cd", "e"]
 
 
 def test_an_error_during_a_checkpoint_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

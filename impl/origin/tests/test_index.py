@@ -5,6 +5,7 @@ Cache.tla has one key. These tests cover what it leaves out: the arithmetic of r
 
 import asyncio
 import random
+import threading
 from collections.abc import AsyncIterator, Iterator, Mapping
 from functools import partial
 from itertools import permutations, product
@@ -25,7 +26,7 @@ from impl.origin.disk.pins import Reservation
 from impl.origin.disk.store import CacheStore
 from impl.origin.index import repairs
 from impl.origin.index.index import Exchange, Index
-from impl.origin.index.replica import IndexReplica
+from impl.origin.index.replica import IndexReplica, _in_disjoint_runs
 from impl.origin.index.trace import IndexTrace
 from impl.origin.pages.calls import (
     Doubts,
@@ -40,6 +41,7 @@ from impl.origin.pages.calls import (
     TakeNote,
 )
 from impl.origin.shared.bucket import SharedBucket
+from impl.protocol import cache
 from impl.protocol.cache import (
     ABSENT,
     ANY_AGE,
@@ -293,13 +295,53 @@ def test_an_eviction_is_synced_before_its_key_changes(replica: Replica) -> None:
         return sum("user_version" in each for each in statements)
 
     async def run(others: dict[str, Description]) -> None:
-        await replica.store.on_thread(lambda: replica.store.with_file(watch, None))
+        await replica.store.steps.alone(lambda: replica.store.with_file(watch, None))
         assert await syncs_for("old") == 0
         await replica.learn(others, PageQuery("z/", "", 1000))
         await replica.store.put({})
         assert (await replica.state("a"), await syncs_for("new")) == (None, 1)
 
     asyncio.run(run({f"z/{number:0500}": Description("etag") for number in range(600)}))
+
+
+@pytest.mark.parametrize("keys", [range(5), range(50)])
+def test_concurrent_changes_share_their_commits(replica: Replica, keys: range) -> None:
+    """There is one commit each for the entries, the held blocks, and the other pages, and one for the sync."""
+    store, is_queued, counted = replica.store, threading.Event(), list[None]()
+
+    def pause(file: CacheFile) -> None:
+        file._connection.set_commit_hook(lambda: bool(counted.append(None)))  # type: ignore[func-returns-value]
+        is_queued.wait()
+
+    async def run() -> None:
+        await store.reserve("bucket", {Reservation("bucket", "origin", "", MIB // 2)})
+        calls = [await replica.noted(Observation.of_keys({f"{key}": Description("etag")})) for key in keys]
+        paused = store.steps.alone(partial(store.with_file, pause, None))
+        blocks = [Name("origin", b"%d" % key, "etag", 0) for key in keys]
+        pages = [store.put({name.at(4): b"page"}) for name in blocks]
+        work = asyncio.gather(*map(replica.publish, calls), *(store.hold(name, b"held") for name in blocks))
+        await asyncio.sleep(0)
+        is_queued.set()
+        await asyncio.gather(paused, work, *pages)
+        assert len(counted) == 4
+        assert all([await replica.state(f"{key}") for key in keys])
+        assert await store.read(blocks[0], 8) == {blocks[0]: b"held", blocks[0].at(4): b"page"}
+
+    asyncio.run(run())
+
+
+def test_observations_of_the_same_key_share_no_transaction() -> None:
+    seen = [*(Observation.of_keys({key: ABSENT}) for key in ("b", "a/1", "b", "a/2")), Observation([], "list", ["a/"])]
+    assert [*map(len, _in_disjoint_runs([Publish("origin", None, each, "") for each in seen]))] == [2, 2, 1]
+
+
+def test_keys_that_are_published_inside_one_entry_leave_the_rest_of_it(replica: Replica) -> None:
+    async def run() -> None:
+        await replica.learn({"a": (old := Description("old"))})
+        await replica.publish(await replica.noted(Observation.of_keys(dict.fromkeys("ce", new := Description("new")))))
+        assert [await replica.state(key) for key in "abcdef"] == [old, ABSENT, new, ABSENT, new, ABSENT]
+
+    asyncio.run(run())
 
 
 def test_a_suspicion_outlasts_an_older_response_and_for_the_headers_also_a_list(replica: Replica) -> None:
@@ -447,7 +489,7 @@ def test_the_queries_for_a_batch_of_keys_do_not_grow_with_their_depth(
 
     async def run() -> None:
         await replica.publish(await replica.noted(Observation([], "list", beside)))
-        await replica.store.on_thread(lambda: replica.store.with_file(watch, None))
+        await replica.store.steps.alone(lambda: replica.store.with_file(watch, None))
         deletion = await replica.noted(Observation.of_keys(dict.fromkeys(keys, ABSENT)))
         await (replica.suspect(Suspect("origin", keys)) if is_event else replica.publish(deletion))
 
@@ -475,6 +517,14 @@ def test_a_deep_key_that_a_list_may_hide_costs_one_more_lookup(depth: int, reads
     bucket = SharedBucket("bucket", origin, Mock(), Mock(get=get), Mock(lookup=lookup), Mock(), Mock())
     asyncio.run(bucket.lookup("a/" * depth + "x", None))
     assert (get.await_count, lookup.await_count) == reads
+
+
+@pytest.mark.parametrize(("uptime_s", "wanted_s"), [(8600, 3600), (90, 90)], ids=["restarted", "rebooted"])
+def test_a_clock_that_was_set_back_does_not_renew_the_entries_of_an_earlier_process(
+    uptime_s: float, wanted_s: float
+) -> None:
+    stored = cache.Note(1, "earlier", 0, monotonic_s=5000, wall_ms=1000)
+    assert cache.age_s(stored, cache.Note(1, "later", 0, monotonic_s=uptime_s, wall_ms=2000)) == wanted_s
 
 
 @pytest.mark.parametrize(("age_s", "status"), [(59.0, "hit"), (60.0, "stale")])

@@ -39,6 +39,8 @@ class Part:
 def _context() -> MagicMock:
     context = MagicMock(settings=SETTINGS)
     context.store.registers.backlog.registers = 0
+    context.clock.monotonic_s.return_value = 0.0
+    context.store.records = AsyncMock(incarnation=1)
     return context
 
 
@@ -47,7 +49,7 @@ def tiering_over(origin_bucket: Any, fetcher: Any) -> Tiering:
     origins, site = Mock(default=Origin("o", Location("b"), scope="all", mode="write_through")), Mock()
     origins.open().guarded.return_value, site.fence().hold = origin_bucket, AsyncMock()
     resolving = resolver.Resolver(_context(), origins, AsyncMock(), site, Mock(), default_was_there=True)
-    return Tiering(_context(), Mock(), resolving, fetcher, Mock(), Mock(), Mock(), Mock(), AsyncMock())
+    return Tiering(_context(), Mock(), resolving, fetcher, Mock(), Mock(), Mock(), AsyncMock(), AsyncMock())
 
 
 def tiered(closed: list[str], *, is_silent: bool) -> Tiering:

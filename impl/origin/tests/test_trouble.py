@@ -92,6 +92,16 @@ def test_denied_writes_make_an_origin_unhealthy_only_while_a_test_write_is_denie
     assert store.trouble() is None and not store.origins.link("edge").needs_probe
 
 
+def test_an_origin_that_denies_the_usual_test_write_is_healthy_while_it_takes_other_writes() -> None:
+    store = Store(lambda url: DENIED if "private" in url or PROBE_KEY in url else OK)
+    assert store.request("public", "PUT") is None
+    store.request("private", "PUT")
+    assert store.trouble() is None
+    store.policy = lambda url: OK if "absent" in url else DENIED
+    store.request("public", "PUT")
+    assert store.trouble() == "it takes no writes: it answers 403 AccessDenied"
+
+
 @pytest.mark.parametrize("code", ["", "NoSuchBucket"])
 def test_an_unconfirmed_404_to_a_head_request_does_not_mark_an_origin_healthy(code: str) -> None:
     store = Store(lambda _: (404, code))

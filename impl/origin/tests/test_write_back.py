@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from impl.base.errors import AmberioError, DiskFull, NoQuorum, OriginRefused, OriginThrottled, OriginUnavailable
-from impl.base.model import Unshipped
+from impl.base.model import Ballot, Head, Register, Unshipped
 from impl.config.limits import AdvancedSettings
 from impl.config.tiers import ArchiveSettings
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
@@ -71,7 +71,12 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_the_age_of_the_oldest_pe
             first_ms = max(after[0] + 1, oldest_ms[0])
             return [Unshipped(at_ms, f"p{at_ms}", SLOT, 1) for at_ms in range(first_ms, first_ms + limit)]
 
+        async def written_at(path: str) -> Register:
+            head = Head(1, False, "e", 0, "", int(path[1:]), b"", (), (), origin="o")
+            return Register(Ballot(1, "n1"), Ballot(1, "n1"), head)
+
         monkeypatch.setattr(store.queries, "unshipped", endless)
+        monkeypatch.setattr(store.registers, "read", written_at)
         await ships.ship_due()
         await ships.close()
         assert ships._oldest_ms == oldest_ms[0] > 2

@@ -3,6 +3,7 @@
 import asyncio
 import random
 from contextlib import closing
+from functools import partial
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -11,8 +12,9 @@ from hypothesis import strategies as st
 
 from impl.base.budget import Budget
 from impl.base.environment import RealRandom
-from impl.origin.pages.calls import Body, Key
-from impl.origin.pages.written import ProvisionalItems, WrittenPages
+from impl.origin.pages.blocks import Blocks
+from impl.origin.pages.calls import Body, Key, RenameProvisional
+from impl.origin.pages.written import ProvisionalItems, WrittenPages, _Item
 from impl.tests.waiting import run_in_idle_time, until
 
 KEY = Key("bucket", "origin", "k")
@@ -25,21 +27,31 @@ class InMemory(ProvisionalItems):
     def __init__(self, whole: bytes, block_bytes: int = 4 * PAGE_BYTES) -> None:
         self.items: dict[Key, bytes] = {}
         self.cached: list[tuple[int, bytes]] = []
+        self.copied_bytes = 0
         self.is_up = asyncio.Event()
         self.is_up.set()
         calls, budget = AsyncMock(spawn=asyncio.create_task, nodes=tuple), Budget(10**6, "bytes")
         pages = Mock(calls=calls, budget=budget, put=self._cache, page_bytes=PAGE_BYTES, block_bytes=block_bytes)
-        super().__init__(pages, Mock())
+        calls.ask_first = self._rename
+        super().__init__(pages, Mock(is_aligned=partial(Blocks.is_aligned, pages)), Mock())
         client = Mock(call=AsyncMock(return_value=(Mock(etag="whole", extent=lambda: (None, len(whole))), b"")))
         self.written = WrittenPages(self, Mock(current_client=AsyncMock(return_value=client)), RealRandom())
 
-    async def put(self, name: Key, content: bytes) -> None:
+    async def put(self, item: _Item, content: bytes) -> None:
         await self.is_up.wait()
-        self.items[name] = content
+        self.items[item.name] = content
 
-    async def take(self, name: Key) -> bytes:
+    async def take(self, item: _Item) -> bytes:
         await self.is_up.wait()
-        return self.items.pop(name, b"")
+        content = self.items.pop(item.name, b"")
+        self.copied_bytes += 0 if "receipt" in item.name.key else len(content)
+        return content
+
+    async def _rename(self, nodes: object, call: RenameProvisional, response_type: object) -> bool:
+        await self.is_up.wait()
+        await self._cache(call.body, call.start, content := self.items.pop(call.name, b""))
+        assert len(content) in (0, call.stop - call.start)
+        return bool(content)
 
     async def _cache(self, body: Body, start: int, content: bytes) -> None:
         for at in range(start + -start % PAGE_BYTES, start + len(content), PAGE_BYTES):
@@ -52,15 +64,30 @@ def test_lost_items_leave_gaps_but_never_wrong_pages(sizes: list[int], lost: set
     async def check() -> None:
         parts = [*map(random.Random(1).randbytes, sizes)]
         cache = InMemory(whole := b"".join(parts))
-        for number, part in enumerate(parts):
-            with closing(cache.written.begin(KEY, len(part), "upload")) as body:
+        for number, part in enumerate(parts, 1):
+            with closing(cache.written.begin(KEY, len(part), "upload", number)) as body:
                 await body.add(part[:7])
                 await body.add(part[7:])
                 await body.confirm_part(number, "etag")
         cache.items = dict(item for at, item in enumerate(cache.items.items()) if at not in lost)
-        await cache.written.complete(KEY, "upload", [(number, "etag") for number in range(len(parts))], "whole")
+        await cache.written.complete(KEY, "upload", [(at + 1, "etag") for at in range(len(parts))], "whole")
         pages = {(at, whole[at : at + PAGE_BYTES]) for at in range(0, len(whole), PAGE_BYTES)}
         assert set(cache.cached) <= pages if lost else set(cache.cached) == pages
+
+    run_in_idle_time(check())
+
+
+@given(st.integers(1, 300), st.integers(1, 300))
+def test_only_pages_that_two_equal_parts_share_are_copied(part_bytes: int, last_bytes: int) -> None:
+    async def check() -> None:
+        cache, sizes = InMemory(b""), {1: part_bytes, 3: min(last_bytes, part_bytes), 2: part_bytes}
+        for number, size_bytes in sizes.items():
+            with closing(cache.written.begin(KEY, size_bytes, "upload", number)) as body:
+                await body.add(bytes(size_bytes))
+                await body.confirm_part(number, "etag")
+        await cache.written.complete(KEY, "upload", [(number, "etag") for number in (1, 2, 3)], "whole")
+        assert sum(len(page) for _, page in cache.cached) == sum(sizes.values())
+        assert cache.copied_bytes <= (2 * PAGE_BYTES if part_bytes % PAGE_BYTES else 0)
 
     run_in_idle_time(check())
 

@@ -19,6 +19,7 @@ from impl.config.tls import (
     PeerTlsSettings,
     TlsContext,
     TlsSettings,
+    client_context,
     peer_context,
     server_context,
     shake_hands,
@@ -91,7 +92,7 @@ def _check_for_clients(context: TlsContext, files: TlsSettings, host: str) -> It
     An unknown authority or a wrong host name is only a warning, because clients may trust other authorities than this
     machine does, and may use another name.
     """
-    trusting = ssl.create_default_context(cafile=files.certificate_file)
+    trusting = client_context(files.certificate_file)
     trusting.verify_flags = ssl.VERIFY_X509_PARTIAL_CHAIN
     trusting.check_hostname = False
     if reason := _refusal(trusting, context):

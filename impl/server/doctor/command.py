@@ -18,10 +18,9 @@ from rich.text import Text
 from impl.api.admin.examination import Examination, Finding
 from impl.api.admin.findings import Check
 from impl.cli.declarations import AsJson, Endpoint, Profile, group
-from impl.cli.help import PlainCommand
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, table
-from impl.cli.program import epilog
+from impl.cli.program import Command, epilog
 from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.server.doctor.examination import before_start
@@ -77,7 +76,7 @@ def doctor(
 
 
 app.command(
-    cls=PlainCommand,
+    cls=Command,
     short_help="Check disks, clocks, limits, certificates, peers and origins.",
     epilog=epilog(["doctor", "doctor --config config.yaml --node n1"], EXIT_CODES),
 )(doctor)

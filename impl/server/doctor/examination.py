@@ -30,6 +30,7 @@ from impl.node.topology import addresses
 from impl.origin.configured import configured_key, default_origin
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin, origin_of
+from impl.server.account_names import AccountNames
 from impl.server.components import COMPONENTS
 from impl.server.config_file import load
 from impl.server.configuration import wanted_cluster
@@ -102,7 +103,9 @@ async def while_running(
     return await _gathered(
         CONFIGURATION.in_thread("the file", partial(_check_configuration, reread or (lambda: settings), node.node_id)),
         *_of_any_node(settings, node.node_id, disks, expiries_s),
-        _check_peers(settings, node.node_id, node.cluster_id, dialled, context.peers.unreachable()),
+        _check_peers(
+            settings, node.node_id, context.topology.identity.cluster_digest, dialled, context.peers.unreachable()
+        ),
         _check_buckets(runtime, origins_in_use),
     )
 
@@ -144,11 +147,13 @@ def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator
     """Validate the configuration as a starting node would, except for certificates, which are checked separately."""
     try:
         settings = read()
-        read_keys(settings.s3.credentials_file)
+        names = AccountNames(settings, [disk.path for disk in settings.node(node_id).disks])
+        names.check(read_keys(settings.s3.credentials_file))
         check_codes(settings.bodies)
         for name, address in asdict(settings.node(node_id)).items():
             if name.endswith("bind_addr") and address is not None:
                 check_address(name, address.host, address.port)
+        settings.refuse_open_listeners()
         directories = [disk.path for disk in with_disks_in_use(settings.node(node_id)).disks]
         for directory in directories:
             if (record := DirectoryFile(directory).read()) is not None:

@@ -40,6 +40,7 @@ class NodeLink:
             arrival.max_age_s,
             arrival.list_began_ms,
             name,
+            arrival.copy_target,
         )
         return self._channel.begin(encode((caller, message)))
 

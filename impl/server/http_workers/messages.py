@@ -30,6 +30,8 @@ RELEASES: Final = 0
 """The index of the shared counter that the node increments when it releases a read lease."""
 RELOADS: Final = 1
 """The index of the shared counter that the node increments when the workers' `Configuration` changes."""
+SUBLEASE_S: Final = 0.25
+"""The maximum time for which a worker relies on a lease of its node. Its next request lets the node renew in time."""
 _COUNTERS_BYTES: Final = 16
 
 encode: Final = msgspec.msgpack.Encoder().encode
@@ -75,6 +77,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
     max_age_s: int | None
     list_began_ms: int
     client_request_id: str
+    copy_target: str = ""
 
 
 class GetConfiguration(Message, frozen=True):
@@ -90,6 +93,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
         reloaded: The most recently loaded settings. A worker uses only those that apply without a restart.
         pem: The TLS certificates and private key. Empty if the node does not serve TLS.
         limited: The access keys and accounts that have a rate limit.
+        is_replaced: Whether a recovery has replaced the site. The node then decides about every request.
     """
 
     version: int
@@ -104,6 +108,11 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     access_keys: Credentials | None
     master_keys: MasterKeys
     limited: frozenset[str]
+    is_replaced: bool
+
+
+class CheckSite(Message, frozen=True):
+    """A worker's question whether it may serve clients for the next SUBLEASE_S (`ReplacementWatch`)."""
 
 
 class ReadHead(Message, frozen=True):
@@ -220,9 +229,9 @@ class ReadShared(Message, frozen=True):
 
 
 class Audit(Message, frozen=True):
-    """A worker's request to add an event to the audit log. The node calls `AuditLog.add`."""
+    """A worker's request to add events to the audit log. The node calls `AuditLog.add`."""
 
-    event: AuditEvent
+    events: tuple[AuditEvent, ...]
 
 
 class LogAccess(Message, frozen=True):
@@ -281,6 +290,7 @@ ToNode = (
     | Audit
     | LogAccess
     | Forward
+    | CheckSite
     | GetConfiguration
 )
 

@@ -153,6 +153,7 @@ class HttpWorkers(Job):
         server.runtime.leases.released.subscribe(partial(self._raise_counter, RELEASES))
         self.reconfigure = partial(self._raise_counter, RELOADS)
         server.rate_limits.changed.subscribe(self.reconfigure)
+        server.origins.resolver.site.replaced_changed.subscribe(self.reconfigure)
         self.tasks = (
             *map(self._task_of, self._delays_s),
             BackgroundTask("reports of HTTP workers", self._supervise, every(clock, REPORT_EVERY_S), waits_first=True),

@@ -6,7 +6,7 @@ checks writes in advance.
 """
 
 from collections import defaultdict
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextvars import ContextVar
 from typing import Final, NoReturn, cast
 
@@ -195,13 +195,13 @@ class _RemoteSharedBucket(OnlyInNode):
 
 
 class RemoteAuditLog(OnlyInNode):
-    """An HTTP worker's proxy for the node's `AuditLog`. Requests that need a durable record are forwarded instead."""
+    """An HTTP worker's proxy for the node's `AuditLog`. Changes are forwarded, so a worker has no attempts."""
 
     def __init__(self, link: NodeLink) -> None:
         self._link = link
 
-    def add(self, event: AuditEvent) -> None:
-        self._link.begin(messages.Audit(event))
+    async def add(self, events: Sequence[AuditEvent], attempt: None = None) -> None:
+        await self._link.begin(messages.Audit(tuple(events))).result()
 
 
 class RemoteAccessLogs(OnlyInNode):

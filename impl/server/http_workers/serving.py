@@ -5,25 +5,30 @@ import pickle
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
 from functools import partial
-from typing import Final, cast
+from typing import cast
 
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, Response, respond_to
 from impl.api.http.router import Router
 from impl.base.errors import AmberioError, Overloaded
-from impl.base.model import SYSTEM_START
 from impl.base.request_scope import request_scope
 from impl.base.requester import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, Client, ClientRequest
 from impl.job_processes.frames import pickled
 from impl.node.interface import Written
 from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Call, NodeNeeded, Piece
-from impl.server.http_workers.messages import RELEASES, Caller, Configuration, ResponseHead, ToNode, decoder, encode
+from impl.server.http_workers.messages import (
+    RELEASES,
+    SUBLEASE_S,
+    Caller,
+    Configuration,
+    ResponseHead,
+    ToNode,
+    decoder,
+    encode,
+)
 from impl.server.server import Server
 from impl.storage.engines import ENGINES
-
-SUBLEASE_S: Final = 0.25
-"""The maximum time for which a worker caches a leased head. Its next request lets the node renew the lease in time."""
 
 
 class WorkerCalls:
@@ -49,7 +54,7 @@ class WorkerCalls:
         CLIENT.set(Client(caller.address, caller.account, caller.origin))
         arrival = Arrival(caller.arrived_ms, caller.method, caller.reads_all, caller.max_age_s, caller.list_began_ms)
         ARRIVAL.set(arrival)
-        arrival.on_miss = (call.note_miss,)
+        arrival.on_miss, arrival.copy_target = (call.note_miss,), caller.copy_target
         if named := ClientRequest(caller.client_request_id) if caller.client_request_id else None:
             CLIENT_REQUEST.set(named)
         try:
@@ -87,9 +92,11 @@ class WorkerCalls:
                 shared = cache.shared(message.bucket, message.origin)
                 await _stream(call, shared.read(message.key, message.found, message.start, message.stop))
             case messages.Audit():
-                self._server.audit_log.add(message.event)
+                await self._server.audit_log.add(message.events)
             case messages.LogAccess():
                 self._server.services.access_logs.add(pickle.loads(message.bucket), message.line)
+            case messages.CheckSite():
+                return not await self._server.replacement.is_replaced()
             case messages.GetConfiguration():
                 return pickled(self._configuration())
         return b""
@@ -124,7 +131,6 @@ class WorkerCalls:
             return await node.mark(
                 path, condition=condition, write_id=write_id, versioned=change.versioned, attributes=change.attributes
             )
-        await self._count_against_quota(change)
         return await node.write(
             path,
             change.stored,
@@ -134,17 +140,6 @@ class WorkerCalls:
             attributes=change.attributes,
             versioned=change.versioned,
         )
-
-    async def _count_against_quota(self, write: messages.Write) -> None:
-        """Report a worker's write to the node's quota accounting.
-
-        The worker saw no quota on the bucket. If the bucket had one earlier, its ledger must learn that it is now
-        incomplete.
-        """
-        buckets = self._server.services.buckets
-        is_counted = buckets.quotas.has_ledgers and not write.path.startswith(SYSTEM_START)
-        if is_counted and (bucket := await buckets.find(write.path.partition("/")[0])):
-            await buckets.quotas.reserve(bucket, write.path, write.stored.size_bytes)
 
 
 class _Forwarded:

@@ -41,6 +41,7 @@ from impl.base.background import BackgroundTask
 from impl.base.environment import RealClock, RealRandom
 from impl.base.errors import OutcomeUnknown
 from impl.base.request_scope import DocumentBudget
+from impl.base.struct_types import resolve_all
 from impl.config.limits import HttpLimits
 from impl.config.tls import Certificate, empty_server_context
 from impl.host.anonymous_files import anonymous_file
@@ -48,6 +49,7 @@ from impl.host.event_loop import run, tune_interpreter
 from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
+from impl.origin.bucket.fence import Instant
 from impl.origin.client.link import Traffic
 from impl.origin.configured import default_origin, default_origin_ids
 from impl.server import logging as logs
@@ -84,6 +86,7 @@ class HttpWorker:
         self._clock = clock = RealClock()
         self._reloading = asyncio.Lock()
         self._surplus = 0
+        self._serves_until = Instant()
         self._bodies = Bodies(link, settings, configuration.workers)
         self._cache = remote.RemoteCache(link)
         self._reported: dict[str, Traffic] = {}
@@ -149,7 +152,7 @@ class HttpWorker:
         s3, vault = settings.s3, settings.encryption.vault
         self._keys = keys = ClusterKeys(node, self._configuration.master_keys)
         directory = Directory(node, self._ring, keys, clock, random)
-        self._verifier = Verifier(self._ring, s3.region, clock, s3.simple_keys, s3.signature_v2, directory)
+        self._verifier = Verifier(self._ring, s3.region, clock, s3.simple_keys, s3.signature_v2, directory, _in_node)
         buckets = Buckets(
             node,
             clock,
@@ -195,7 +198,8 @@ class HttpWorker:
                 self._surplus -= 1
                 request.keep_alive = False
             try:
-                return await operation.handle(request)
+                if operation.handle is not _in_node and await self._may_serve():
+                    return await operation.handle(request)
             except NodeNeeded:
                 if remote.HAS_CHANGED.get():
                     log.exception("a worker has made a change, and cannot complete its request", path=request.path)
@@ -205,6 +209,18 @@ class HttpWorker:
             return await self._link.forward(request)
 
         return replace(operation, handle=handle)
+
+    async def _may_serve(self) -> bool:
+        """Return whether the node has recently found no reason to think that a recovery has replaced the site."""
+        if self._configuration.is_replaced:
+            return False
+        if self._configuration.settings.is_recoverable and not (now := Instant.now(self._clock)).is_before(
+            self._serves_until
+        ):
+            if not await self._link.ask(messages.CheckSite(), bool):
+                return False
+            self._serves_until = now.plus(messages.SUBLEASE_S)
+        return True
 
     async def _reload(self) -> None:
         async with self._reloading:
@@ -277,6 +293,7 @@ async def _main(name: str, channel_descriptor: int, connections_descriptor: int,
     link = NodeLink(channel)
     configuration = await configuration_from(link)
     logs.set_up(configuration.settings.logging, configuration.node_id, worker=name)
+    resolve_all()
     started.set_result(worker := HttpWorker(name, link, counters_in(counters_descriptor), configuration))
     tune_interpreter()
     connections = socket.socket(fileno=connections_descriptor)

@@ -1,6 +1,7 @@
 """The services of the composition root over a node double, for the tests of the APIs."""
 
 import atexit
+from functools import partial
 from unittest.mock import Mock
 
 import msgspec
@@ -12,7 +13,7 @@ from impl.job_processes.pool import WorkerPool
 from impl.keys.cluster_keys import ClusterKeys
 from impl.node.tests.rig import SETTINGS
 from impl.origin.interface import TieredNode
-from impl.server.components import COMPONENTS, s3_operations
+from impl.server.components import COMPONENTS, lender, s3_operations
 from impl.server.services import Services, master_keys
 from impl.services.recovery.guards import NoCheckpoint
 
@@ -35,7 +36,9 @@ def services_over(
         clock=clock or RealClock(),
         random=RealRandom(),
         access_keys=KeyRing(keys),
+        reload_trouble=lambda: None,
         s3_operations=s3_operations(COMPONENTS, WORKERS),
+        lender=partial(lender, COMPONENTS, settings, WORKERS),
         issuer_client=fetch_from_issuer,
         spool_directory=None,
     )

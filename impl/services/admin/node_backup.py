@@ -123,7 +123,7 @@ def _unpack(node: NodeSettings, file: Path, on_file: OnFile) -> None:
     try:
         with ZipFile(file) as backup:
             if backup.comment != _label(node):
-                label = backup.comment[:100].decode(errors="replace")
+                label = backup.comment[:100].decode(errors="backslashreplace")
                 raise ConfigError(
                     f"{file} is labelled {label!r}, not {_label(node).decode()!r}; check --node and its disks"
                 )

@@ -167,7 +167,11 @@ class BucketGuard:
         return not found.items
 
     async def require_same(self, bucket: Bucket) -> None:
-        """Raise `NoSuchBucket` if the bucket has been deleted, even if a new bucket now has its name."""
+        """Raise `NoSuchBucket` if the bucket has been deleted, even if a new bucket now has its name.
+
+        Call this after all slow work, just before a write is committed. `revalidate` can undo neither a locked version
+        nor a write into a new bucket.
+        """
         head = await self._node.head(path_of(bucket.name))
         if head is None or head.deleted or creation_id_of(head) != bucket.creation_id:
             raise NoSuchBucket(BucketName=bucket.name)

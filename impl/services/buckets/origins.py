@@ -3,7 +3,7 @@
 If the origin is exclusive, each action can begin a transfer of the bucket's objects (transfers.py).
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final, Literal
@@ -17,6 +17,7 @@ from impl.base.errors import (
     AttachmentConflict,
     Fenced,
     InvalidArgument,
+    OriginCorrupted,
     OriginDenied,
     OriginError,
     OriginRefused,
@@ -28,18 +29,22 @@ from impl.base.model import Head, Stored
 from impl.base.s3_errors import BucketNotEmpty
 from impl.keys.cluster_keys import ClusterKeys
 from impl.node.interface import Written
-from impl.origin.bucket.fence import find_owner
+from impl.origin.bucket.fence import SiteIdentity, find_owner, read_owner
+from impl.origin.client.nested import nested_prefixes
 from impl.origin.client.probe import probe, region_of
 from impl.origin.connections import without_links
 from impl.origin.definition import (
     ALL_BUCKETS,
+    RESERVED,
     SEALED_KEY,
+    SITE_START,
     AccessKey,
     Detachment,
     Location,
     Origin,
     Pin,
     StoredKey,
+    is_reserved,
     origin_of,
 )
 from impl.origin.exclusive.transfer.transferrer import Transferrer
@@ -48,7 +53,7 @@ from impl.origin.service import CacheService
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.services.buckets.service import Buckets, check_origin, write_bucket
 from impl.services.registers import walk
-from impl.services.rules.bucket import START, Bucket, check_bucket_name, of_head, path_of
+from impl.services.rules.bucket import NEW_DOCUMENTS, START, Bucket, check_bucket_name, of_head, path_of
 
 NewCredentials = AccessKey | Literal["environment", "anonymous"]
 
@@ -63,9 +68,21 @@ class Attachments:
     """The service that attaches buckets to origins (external buckets or directories) and detaches them.
 
     The methods raise `AttachmentConflict` if the state of the bucket or the origin does not permit the operation.
+    `mark_outdated` is called with each origin that is about to be abandoned or made read-only. `before_attachment` is
+    called with the name of each bucket whose objects are about to be transferred to its own origin.
     """
 
-    def __init__(self, buckets: Buckets, caches: CacheService, keys: ClusterKeys, transferrer: Transferrer) -> None:
+    def __init__(
+        self,
+        buckets: Buckets,
+        caches: CacheService,
+        keys: ClusterKeys,
+        transferrer: Transferrer,
+        mark_outdated: Callable[[Origin], Awaitable[None]],
+        before_attachment: Callable[[str], Awaitable[None]],
+    ) -> None:
+        self._before_attachment = before_attachment
+        self._mark_outdated = mark_outdated
         self._transferrer = transferrer
         self._buckets = buckets
         self._node = buckets.node
@@ -109,7 +126,9 @@ class Attachments:
         """
         wanted = replace(wanted, location=without_links(wanted.location))
         found = await self._buckets.find(check_bucket_name(name))
-        bucket = found or Bucket(name, self._buckets.clock.now_ms(), owner, self._buckets.region)
+        bucket = found or Bucket(
+            name, self._buckets.clock.now_ms(), owner, self._buckets.region, documents=NEW_DOCUMENTS
+        )
         if self._node.is_logged(path_of(name)):
             raise AttachmentConflict(f"the bucket {name} is in log.buckets; use another name")
         self._attached(bucket, wanted)
@@ -124,6 +143,7 @@ class Attachments:
         origin = await self._tested(self._renamed(wanted), credentials)
         try:
             await self._require_no_other_site(origin)
+            await self._require_no_site_below(origin)
             await self.claim(name, origin)
             if found is None:
                 await self._create(self._attached(bucket, origin))
@@ -185,6 +205,7 @@ class Attachments:
             origin = await self._tested(origin, credentials)
             if (origin.id, origin.is_read_only) != (before.id, before.is_read_only):
                 await self._require_no_other_site(origin)
+                await self._require_no_site_below(origin)
             await self.claim(name, origin)
         _check_mode(origin)
         await self._replace(bucket, before, origin)
@@ -266,8 +287,10 @@ class Attachments:
         """Check that the bucket `name` can use an origin without giving an exclusive origin a second writer.
 
         Raises:
-            AttachmentConflict: The location conflicts with another location that this cluster uses.
+            AttachmentConflict: The location is reserved, or conflicts with another location that this cluster uses.
         """
+        if is_reserved(origin.location.prefix):
+            raise AttachmentConflict(f"{origin.location.url} is in a reserved folder {RESERVED}; use another prefix")
         for owner, location in self._caches.cache.origins.taken_locations():
             if location.overlaps(origin.location) and not (origin.is_shared and origin.is_read_only):
                 raise AttachmentConflict(
@@ -373,6 +396,9 @@ class Attachments:
             await self._buckets.uploads.end_all(bucket)
 
     async def _replace(self, bucket: Bucket, before: Origin | None, origin: Origin | None) -> None:
+        if origin and (origin.transfer == "abandon" or origin.is_read_only) and before and before.transfer != "abandon":
+            for former in before.in_use:
+                await self._mark_outdated(former)
         await self._store(bucket, before, origin)
         await self._release_unused(bucket.name, before, origin)
 
@@ -412,6 +438,8 @@ class Attachments:
                 await fence.hold()
             except Fenced as error:
                 raise AttachmentConflict(f"{origin.location.url} cannot be attached: {error}") from error
+        if origin.transfer == "attach":
+            await self._before_attachment(name)
 
     async def _require_no_other_site(self, origin: Origin) -> None:
         """Refuse an origin that lies within another site's origin, whose objects may be encrypted or out of date.
@@ -433,14 +461,40 @@ class Attachments:
             await origin_bucket.close()
         if found is None or (is_claimed and found[0] == origin.location.prefix):
             return
-        (prefix, owner), own = found, await self._transferrer.resolver.site.read()
-        if own is None or not (own.identity == owner or own.identity.replaces(owner)):
+        prefix, owner = found
+        if await self._is_other_site(owner):
             url = replace(origin.location, prefix=prefix).url
             raise AttachmentConflict(
                 f"{url} belongs to another Amberio site, which may have encrypted its objects. If that site is lost, "
                 f"run `amberio recover {url} --key MASTER_KEY_FILE --data NEW_DIRECTORY`, with the same endpoint. "
                 "To read the objects as they are stored, give --read-only --allow-owned"
             )
+
+    async def _require_no_site_below(self, origin: Origin) -> None:
+        """Refuse a writable origin if a bounded search of its folders finds the origin of another site.
+
+        The errors are those of `_require_no_other_site`. A directory origin is not searched.
+        """
+        if origin.is_read_only or origin.location.directory:
+            return
+        origins = self._caches.cache.origins
+        key = await origins.key_of(origin)
+        origin_bucket = origins.connector.open(origin, key)
+        try:
+            async for prefix in nested_prefixes(await origins.connector.client(origin, key)):
+                with suppress(OriginCorrupted):  # Earlier releases let clients write any object there.
+                    if (owner := await read_owner(origin_bucket, prefix)) and await self._is_other_site(owner):
+                        raise AttachmentConflict(
+                            f"{replace(origin.location, prefix=prefix).url} belongs to another Amberio site, whose "
+                            f"objects this bucket could change; use another prefix, or give --read-only. If that site "
+                            f"is lost, run `amberio recover`, or give it up by deleting {prefix}{SITE_START}"
+                        )
+        finally:
+            await origin_bucket.close()
+
+    async def _is_other_site(self, owner: SiteIdentity) -> bool:
+        own = await self._transferrer.resolver.site.read()
+        return own is None or not (own.identity == owner or own.identity.replaces(owner))
 
     async def _release(self, name: str, origin: Origin) -> None:
         """Release the fence of an exclusive origin. The bucket must already have stopped using the origin.

@@ -5,13 +5,14 @@ Each bucket is a register at a system path, so creating or deleting a bucket is 
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
 import msgspec
 
 from impl.access.iam.directory import Directory
 from impl.base.environment import Clock, Random
-from impl.base.errors import AttachmentConflict, NeverWritten, Overloaded
+from impl.base.errors import AmberioError, AttachmentConflict, NeverWritten, Overloaded
 from impl.base.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
 from impl.base.request_scope import claim_share
 from impl.base.s3_errors import (
@@ -27,6 +28,7 @@ from impl.protocol.operations import Condition
 from impl.services.buckets.guard import BucketGuard
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.service import Encryption
+from impl.services.objects.quota_shares import delete_tally
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.uploads import UploadRegisters
 from impl.services.objects.writers import Writers
@@ -139,7 +141,11 @@ class Buckets:
                     raise OperationAborted()
                 _check_versioning(changed := edit(found))
                 check_origin(changed)
+                if changed.documents.quota and not found.documents.quota:
+                    await delete_tally(self.node, found)  # It has missed the writes since an earlier quota.
                 if (await write_bucket(self.node, changed, etag, write_id)).outcome != "refused":
+                    if not changed.documents.quota:
+                        await self._forget_quota(found)
                     return
                 found = await self.require(bucket.name)
         raise Overloaded(f"the bucket {bucket.name!r} is being changed too often; try again")
@@ -153,6 +159,7 @@ class Buckets:
         if bucket.origin is not None:
             raise AttachmentConflict(f"the bucket {bucket.name} has an origin; an operator must detach it first")
         await self.guard.delete(bucket.name, token, bucket.creation_id)
+        await self._forget_quota(bucket)
         await self.uploads.end_all(bucket)
 
     async def create_object(
@@ -172,7 +179,7 @@ class Buckets:
 
         Args:
             by: The request or job behind the write, which events name.
-            etag: The object's ETag, or "" to use the one that `Encryption.store_in` computes.
+            etag: The object's ETag unless it is encrypted, or "" to use the one that `Encryption.store_in` computes.
             source: The encryption of the data from which the body was derived. See `Encryption.store_in`.
         """
 
@@ -183,7 +190,7 @@ class Buckets:
             await self.guard.require_same(bucket)
             written = await self.writers.into(bucket, by).write(
                 path,
-                msgspec.structs.replace(stored, etag=etag or stored.etag),
+                msgspec.structs.replace(stored, etag=etag) if etag and not sealed else stored,
                 condition=Condition("absent"),
                 write_id=None,
                 content_type=content_type,
@@ -235,6 +242,11 @@ class Buckets:
     def is_root(self, owner: str) -> bool:
         """Return whether a bucket's owner is "" (nobody) or an account that has only root keys."""
         return not owner or self.directory.ring.keys.is_operator(owner)
+
+    async def _forget_quota(self, bucket: Bucket) -> None:
+        if bucket.documents.quota:
+            with suppress(AmberioError):  # Nothing reads the tally any more.
+                await delete_tally(self.node, bucket)
 
     def _of_account(self, bucket: Bucket) -> Bucket:
         account = self.account_of(bucket.owner)

@@ -3,8 +3,8 @@
 The envelope is an attribute of the object's version, so it is replicated, replaced and deleted together with the body.
 This module does no I/O.
 
-Format 1 may lack a binding to the object's name. So that no envelope of format 2 can be passed off as such a one, the
-two formats derive different keys from the same secret.
+Format 3 is bound to the object's name and to its bucket's `Custodian`, and format 2 to the name alone. Format 1 may
+lack any binding. So that no later envelope can be passed off as such a one, format 1 derives other keys.
 """
 
 import hmac
@@ -21,7 +21,7 @@ from impl.services.encryption.frames import SegmentRun, stored_bytes
 
 Mode = Literal["AES256", "aws:kms", "customer"]
 """The kind of server-side encryption: "AES256" is SSE-S3, "aws:kms" is SSE-KMS, and "customer" is SSE-C."""
-FORMAT: Final = 2
+FORMAT: Final = 3
 SEGMENTS_MAX: Final = 10_000
 _BINDING_BYTES: Final = 16
 
@@ -39,12 +39,19 @@ class Method(msgspec.Struct, frozen=True, omit_defaults=True):
     bucket_key: bool = False
 
 
+class Custodian(msgspec.Struct, frozen=True, array_like=True):
+    """The bucket in which a version was encrypted: its `Bucket.lineage`, and the account that owned it."""
+
+    lineage: str
+    owner: str
+
+
 class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     """The metadata that is needed to decrypt one version of an object.
 
     `wrapped_key` is the version's data key, encrypted by a master key, by Vault or by the client's key. `layout`
     describes the segments of the body, and is empty while the body is being uploaded. `private` holds attributes that
-    are encrypted with the data key. `binding` authenticates the object's bucket and key (see `binding_of`).
+    are encrypted with the data key. `binding` authenticates the object's name and `custodian` (see `binding_of`).
     """
 
     method: Method
@@ -54,6 +61,7 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     binding: bytes = b""
     format: int = UNNUMBERED
     doubted_ms: int = 0
+    custodian: Custodian | None = None
 
     def is_for(self, secret: bytes, path: str, trusted_before_ms: int) -> bool:
         """Return whether the envelope, whose data key is `secret`, may be opened for the object at `path`.
@@ -64,7 +72,7 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
         is_unbound = self.format == UNNUMBERED and not self.binding
         if self.doubted_ms and self.doubted_ms >= trusted_before_ms:
             return False
-        return is_unbound or hmac.compare_digest(self.binding, binding_of(secret, path))
+        return is_unbound or hmac.compare_digest(self.binding, binding_of(secret, path, self.custodian))
 
     @property
     def size_bytes(self) -> int:
@@ -91,14 +99,15 @@ def envelope_of(attributes: Attributes) -> Envelope | None:
     return None
 
 
-def binding_of(secret: bytes, path: str) -> bytes:
-    """Return the tag that ties the data key `secret` to the object at `path`, which is `bucket/key`.
+def binding_of(secret: bytes, path: str, custodian: Custodian | None) -> bytes:
+    """Return the tag that ties the data key `secret` to the object at `path` (`bucket/key`) and to its custodian.
 
     Without the tag, anyone who can write to an origin could have an object decrypted under a name that they may read.
     The data key itself authenticates the path, because not every wrapping key can: Vault ignores the context unless a
     key is derived, and the key wrap of SSE-C takes no associated data.
     """
-    return hmac.digest(secret, f"path {path}".encode(), "sha256")[:_BINDING_BYTES]
+    message = f"path {path}".encode() if custodian is None else msgspec.json.encode((path, custodian))
+    return hmac.digest(secret, message, "sha256")[:_BINDING_BYTES]
 
 
 def _decoded(text: str) -> Envelope:

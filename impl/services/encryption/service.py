@@ -9,6 +9,7 @@ from typing import Final
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 from msgspec.structs import replace
 
+from impl.access.credentials import KeyRing
 from impl.base.environment import Random
 from impl.base.errors import BadEnvelope, KeyUnavailable, NoSuchMasterKey
 from impl.base.model import Attributes, Head, Stored
@@ -19,10 +20,11 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import SEALED
 from impl.keys.vault import Vault
 from impl.node.interface import BodySource, ObjectNode, StoreBody
-from impl.services.encryption.envelope import FORMAT, DataKey, Envelope, Method, binding_of, envelope_of
+from impl.protocol.change import recorded
+from impl.services.encryption.envelope import FORMAT, Custodian, DataKey, Envelope, Method, binding_of, envelope_of
 from impl.services.encryption.frames import runs_of
 from impl.services.encryption.streams import Content, Encrypting
-from impl.services.rules.bucket import Bucket
+from impl.services.rules.bucket import Bucket, of_head, path_of
 
 WHOLE: Final = 0
 """The segment number of a body that was not uploaded in parts, and so has only one segment."""
@@ -33,23 +35,34 @@ _KEY_ID: Final = re.compile(rf"(?:arn:(?:[a-z0-9-]{{0,64}}:){{4}})?(?:key/|alias
 class Encryption:
     """The service that creates and unwraps per-version data keys, and encrypts and decrypts bodies with them.
 
-    `signed_since_ms` is the setting of that name, by which the operator vouches for doubted envelopes.
+    `signed_since_ms` is the setting of that name, by which the operator vouches for doubted envelopes. `accounts`
+    says which accounts are the operator's. Without it, none is.
     """
 
     def __init__(
-        self, node: ObjectNode, keys: ClusterKeys, random: Random, vault: Vault | None = None, signed_since_ms: int = 0
+        self,
+        node: ObjectNode,
+        keys: ClusterKeys,
+        random: Random,
+        vault: Vault | None = None,
+        signed_since_ms: int = 0,
+        accounts: KeyRing | None = None,
     ) -> None:
+        self._accounts = accounts
         self._signed_since_ms = signed_since_ms
         self._node = node
         self._keys = keys
         self._random = random
         self._vault = vault
 
-    async def new_key(self, path: str, method: Method, customer_key: bytes | None = None) -> DataKey:
+    async def new_key(
+        self, path: str, method: Method, customer_key: bytes | None = None, bucket: Bucket | None = None
+    ) -> DataKey:
         """Generate and wrap a random data key for a new version or multipart upload of the object at `path`.
 
         Args:
             customer_key: The client's key, which is required for SSE-C and ignored otherwise.
+            bucket: The bucket of the path, or None to look it up.
 
         Raises:
             NoSuchMasterKey: `method` names an unknown master key.
@@ -65,13 +78,20 @@ class Encryption:
             secret, wrapped = await self._vault.new_key(name, _purpose(method))
         else:
             raise NoSuchMasterKey(f"there is no key {name!r} in encryption.keys")
-        return DataKey(Envelope(method, wrapped, binding=binding_of(secret, path), format=FORMAT), secret)
+        bucket = bucket or await self._bucket_of(path)
+        custodian = Custodian(bucket.lineage, bucket.owner) if bucket else Custodian("", "")
+        binding = binding_of(secret, path, custodian)
+        return DataKey(Envelope(method, wrapped, binding=binding, format=FORMAT, custodian=custodian), secret)
 
-    async def open(self, path: str, envelope: Envelope, customer_key: bytes | None = None) -> DataKey:
+    async def open(
+        self, path: str, envelope: Envelope, customer_key: bytes | None = None, bucket: Bucket | None = None
+    ) -> DataKey:
         """Unwrap and return the data key in the envelope of a version or multipart upload of the object at `path`.
 
+        The other arguments are those of `new_key`.
+
         Raises:
-            BadEnvelope: The envelope was not made for this path.
+            BadEnvelope: The envelope was not made for this path, or was made in another account's bucket.
             KeyUnavailable: This node lacks the master key, or cannot reach Vault.
             NoSuchMasterKey: The envelope names a key that does not exist.
             BadSeal: The wrapped key was altered.
@@ -91,6 +111,11 @@ class Encryption:
             raise BadEnvelope(
                 f"{path!r} is not known to be encrypted for this bucket and key; read it under the name with which it "
                 "was written; if a release before 1.1 wrote it under this name, see site.signed_since_ms"
+            )
+        if envelope.custodian and not self._may_open(bucket or await self._bucket_of(path), envelope.custodian):
+            raise BadEnvelope(
+                f"{path!r} was encrypted in another account's bucket of this name; to read it, attach its origin to a "
+                "bucket that belongs to that account or to an operator"
             )
         return DataKey(envelope, secret)
 
@@ -125,17 +150,24 @@ class Encryption:
         return replace(envelope, wrapped_key=wrapped, layout=runs_of(segments)).attributes
 
     async def store_in(
-        self, bucket: Bucket | None, path: str, body: BodySource, inline_bytes_max: int, source: Method | None = None
+        self,
+        bucket: Bucket | None,
+        path: str,
+        body: BodySource,
+        inline_bytes_max: int,
+        source: Method | None = None,
+        write_id: str | None = None,
     ) -> tuple[Stored, Attributes]:
         """Store a body with the bucket's default encryption, if any. This is for APIs other than S3.
 
-        The ETag of an encrypted body is the MD5 of its plaintext, because retries are recognised by their ETag.
+        As in S3, the ETag of an encrypted body is the MD5 of its plaintext under SSE-S3, and opaque under SSE-KMS.
 
         Args:
             bucket: The bucket of the path, or None if the path is outside any bucket.
             inline_bytes_max: The largest body that is kept in the head instead of in parts.
             source: The encryption of the data from which the body was derived. It is used if it is SSE-KMS, or if the
                 bucket has no default.
+            write_id: The id with which the client may retry the write. Equal attempts then get the same ETag.
 
         Returns:
             The stored body, and the attributes that the caller must write with its head.
@@ -143,10 +175,44 @@ class Encryption:
         method = source if source is not None and source.mode == "aws:kms" else default_of(bucket) or source
         if method is None:
             return await self._node.store(path, body, inline_bytes_max), ()
-        key, hashed = await self.new_key(path, method), _Hashed(body)
+        key, hashed = await self.new_key(path, method, bucket=bucket), _Hashed(body)
         stored = await self.store(partial(self._node.store, path, inline_bytes_max=inline_bytes_max), hashed, key)
         attributes = await self.attributes(key.envelope, [(WHOLE, stored.size_bytes)])
-        return replace(stored, etag=hashed.md5.hexdigest()), attributes
+        md5 = hashed.md5.hexdigest()
+        etag = await self._repeatable_etag(path, write_id, md5) if key.hides_digests and write_id else key.etag(md5)
+        return replace(stored, etag=etag), attributes
+
+    async def _repeatable_etag(self, path: str, write_id: str, md5: str) -> str:
+        """Return an opaque ETag that is equal for all attempts of a write, because retries are recognised by it.
+
+        Each attempt has its own data key, so the ETag is derived from the default master key. During a rotation, an
+        earlier attempt may have used another version of that key.
+        """
+        etags = [
+            hashlib.sha256(key.seal(md5.encode(), f"etag {write_id} {path}").encode()).hexdigest()[: len(md5)]
+            for key in self._keys.keys.by_id.values()
+            if key.name == DEFAULT_KEY
+        ]
+        earlier = recorded(await self._node.head(path), write_id) if len(etags) > 1 else None
+        return next((etag for etag in etags if earlier and earlier.etag == etag), etags[0])
+
+    async def _bucket_of(self, path: str) -> Bucket | None:
+        head = await self._node.head(path_of(name := path.partition("/")[0]))
+        return None if head is None or head.deleted else of_head(name, head)
+
+    def _may_open(self, bucket: Bucket | None, custodian: Custodian) -> bool:
+        """Return whether a bucket may decrypt what `custodian` has encrypted under the same name.
+
+        It may if it is that very bucket, or belongs to the same account or to an operator. The creation id alone would
+        lock out an owner who deletes a bucket, creates it again, and attaches the same origin.
+        """
+        if bucket is None or bucket.lineage == custodian.lineage or bucket.owner in ("", custodian.owner):
+            return True
+        if self._accounts is None:
+            return False
+        keys = self._accounts.keys
+        owner = keys.account_of(bucket.owner)
+        return owner == keys.account_of(custodian.owner) or keys.is_operator(owner)
 
 
 def default_of(bucket: Bucket | None) -> Method | None:

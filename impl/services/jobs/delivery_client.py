@@ -12,7 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 from impl.base.environment import RealDisk
 from impl.base.errors import TargetUnavailable
+from impl.base.text import BadText
 from impl.config.apis import TargetSettings
+from impl.config.tls import client_context
+from impl.origin.bucket.labels import encoded_word
 from impl.services.jobs.delivery import Body, Reply
 
 if TYPE_CHECKING:
@@ -101,7 +104,7 @@ class RealDeliveryClient:
                 decompress_response=False,
                 raise_error=False,
             )
-        except (HTTPClientError, OSError, ValueError) as error:
+        except (HTTPClientError, OSError, ValueError, BadText) as error:
             raise TargetUnavailable(f"the target {target.name} does not answer: {error}") from error
         return Reply(response.code, {name.lower(): value for name, value in response.headers.items()}, response.body)
 
@@ -110,6 +113,8 @@ def _signed(target: TargetSettings, method: str, url: str, headers: Mapping[str,
     """Return the headers with a Signature Version 4 added, for a body with the given SHA-256.
 
     Header values are passed and returned with one character for each byte (Latin-1), whereas botocore signs UTF-8.
+    Stores disagree on how to sign other bytes. User metadata with such bytes therefore becomes an encoded word, which
+    is how S3 returns it. Any other header with such bytes is sent as it is, and is not signed.
     """
     from botocore.auth import S3SigV4Auth
     from botocore.awsrequest import AWSRequest
@@ -122,15 +127,25 @@ def _signed(target: TargetSettings, method: str, url: str, headers: Mapping[str,
         def _header_value(self, value: str) -> str:
             return b" ".join(value.encode().split()).decode()  # botocore would also fold the spaces beyond ASCII
 
-    texts = {name: value.encode("latin-1", "replace").decode(errors="replace") for name, value in headers.items()}
+    texts, unsigned = {}, {}
+    for name, value in headers.items():
+        try:
+            texts[name] = value.encode("latin-1").decode()
+        except UnicodeEncodeError:  # A value from an origin's label may be text already.
+            texts[name] = value
+        except UnicodeDecodeError:
+            if name.startswith("x-amz-meta-"):
+                texts[name] = encoded_word(value)
+            else:
+                unsigned[name] = value
     request = AWSRequest(method, url, texts | {"host": url.split("/")[2]})
     OfStream(Credentials(target.access_key_id, target.secret_access_key), "s3", target.region).add_auth(request)
-    return {name: value.encode().decode("latin-1") for name, value in request.headers.items()}
+    return unsigned | {name: value.encode().decode("latin-1") for name, value in request.headers.items()}
 
 
 @cache
 def _tls(ca_file: Path | None) -> ssl.SSLContext:
-    return ssl.create_default_context(cafile=ca_file)
+    return client_context(ca_file)
 
 
 def _append(file: Path, line: bytes) -> None:

@@ -57,6 +57,9 @@ class RemoteObject(Protocol):
     already has this change or a later one, and `TargetUnavailable` if the change should be retried.
     """
 
+    async def require_order(self) -> None:
+        """Raise `TargetUnavailable` unless the destination shows that it rejects duplicate and late changes."""
+
     async def put(self, content: Content, lock: ObjectLock, on_upload: Callable[[str], Awaitable[None]]) -> str:
         """Write a new version with this content and lock, and return its version id in the destination.
 
@@ -127,6 +130,7 @@ class Replicator:
         self._outboxes = outboxes
         self._encryption = encryption
         self._remote_of = remote_of
+        self._ordered_targets: set[str] = set()
         self.sent_bytes: Counter[tuple[str]] = Counter()
 
     async def replicate(self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry) -> bool:
@@ -233,6 +237,9 @@ class Replicator:
         uploads: _Uploads,
     ) -> None:
         remote = self._remote_of(target, destination, path.partition("/")[2], stamp)
+        if not target.allow_unordered and target.name not in self._ordered_targets:
+            await remote.require_order()
+            self._ordered_targets.add(target.name)
         place, copy = _place(target, destination), attribute(version.attributes, _COPY)
         if version.marker:
             await remote.add_delete_marker(version)

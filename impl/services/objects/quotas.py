@@ -1,15 +1,18 @@
 """Measurement of the usage of buckets, and enforcement of their quotas. Spec: Quota.tla.
 
-There is no shared counter on which all writes would have to agree. A node measures a bucket by listing it, and adds the
-writes that it has admitted since. Writes through a single node therefore never exceed a quota. Writes through several
-nodes may exceed it by the amount that the other nodes admit between two measurements. A node that has not yet measured
-a large bucket counts only its own writes.
+A node measures a bucket by listing it, and adds the writes that it has admitted since. It refuses a write that does not
+fit beside that sum. A write that fits must also be covered by the node's share of the free quota (quota_shares.py),
+which accounts for the writes through the other nodes. HTTP workers pass these writes on to their node.
+
+An overwrite needs quota only for what it adds to the object that it replaces. It is therefore committed only if that
+object is unchanged, so that a concurrent delete cannot give the same space to another write.
 
 Writes to a bucket without a quota incur none of this work.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -18,10 +21,13 @@ from typing import Any, Final
 import msgspec
 
 from impl.base.environment import Clock
-from impl.base.errors import AmberioError, QuotaExceeded
-from impl.base.model import NULL_VERSION, UPLOAD_PARTS_START, UPLOADS_START, Applied
-from impl.node.interface import BodySource, Node
+from impl.base.errors import AmberioError, Overloaded, QuotaExceeded
+from impl.base.model import NULL_VERSION, UPLOAD_PARTS_START, UPLOADS_START, Applied, Head
+from impl.node.interface import BodySource, ObjectNode, Written
 from impl.node.versions.reading import head_with, versions_of
+from impl.protocol.change import holds
+from impl.protocol.operations import Condition, Put
+from impl.services.objects.quota_shares import NOTHING, Amount, Share, excess_of
 from impl.services.objects.spool import spooled
 from impl.services.registers import walk
 from impl.services.rules.bucket import Bucket, Quota
@@ -31,8 +37,14 @@ FRESH_S: Final = 5.0
 WAIT_FACTOR: Final = 20
 WAIT_S: Final = 3.0
 """The longest time for which a write waits for a measurement of its bucket."""
+POLL_S: Final = 0.25
+POLLS_MAX: Final = 20
+"""The number of times that a write tries again, at intervals of `POLL_S`, if the node cannot claim enough for it."""
 PAGE: Final = 250
 LEDGERS_MAX: Final = 10_000
+ATTEMPTS_MAX: Final = 64
+"""The maximum number of attempts to commit an overwrite while other requests change the same object."""
+_NEVER: Final = Condition("etag_is", "no object has this")
 
 Repeats = Callable[[Applied], bool]
 """A predicate that returns whether the request is a retry of the given earlier write, and so needs no more quota."""
@@ -52,17 +64,6 @@ class Usage(msgspec.Struct):
     upload_bytes: int = 0
 
 
-class _Amount(msgspec.Struct, frozen=True):
-    size_bytes: int = 0
-    versions: int = 0
-
-    def __add__(self, other: "_Amount") -> "_Amount":
-        return _Amount(self.size_bytes + other.size_bytes, self.versions + other.versions)
-
-    def __sub__(self, other: "_Amount") -> "_Amount":
-        return _Amount(max(0, self.size_bytes - other.size_bytes), max(0, self.versions - other.versions))
-
-
 class _Ledger:
     """This node's accounting of one bucket's usage.
 
@@ -70,27 +71,20 @@ class _Ledger:
     the reservations of unfinished requests, by task.
     """
 
-    def __init__(self, quota: Quota | None) -> None:
+    def __init__(self, quota: Quota | None, share: Share | None) -> None:
+        self.share = share
         self.quota = quota
-        """The quota that has applied to every write that this ledger has counted. A new quota needs a new ledger."""
+        """The quota under which this ledger was begun. A new quota gets a new ledger, and so a new measurement."""
         self.usage = Usage()
-        self.admitted = _Amount()
-        self.running: dict[asyncio.Task[Any], _Amount] = {}
+        self.admitted = NOTHING
+        self.running: dict[asyncio.Task[Any], Amount] = {}
         self.measuring: asyncio.Task[AmberioError | None] | None = None
         self.began_s = self.ended_s = -inf
         self.took_s = 0.0
 
-    def excess(self, quota: Quota, more: _Amount) -> str | None:
-        """Return a description of the limit that adding `more` would exceed, or None if it fits.
-
-        A write that adds nothing always fits, even if the bucket is over its quota.
-        """
-        total = _Amount(self.usage.size_bytes, self.usage.versions) + self.admitted + more
-        if more.size_bytes and quota.bytes_max is not None and total.size_bytes > quota.bytes_max:
-            return f"{total.size_bytes:,} bytes, and its quota is {quota.bytes_max:,}"
-        if more.versions and quota.objects_max is not None and total.versions > quota.objects_max:
-            return f"{total.versions:,} objects, and its quota is {quota.objects_max:,}"
-        return None
+    def excess(self, quota: Quota, more: Amount) -> str | None:
+        """Return a description of the limit that adding `more` would exceed, or None if it fits."""
+        return excess_of(quota, Amount(self.usage.size_bytes, self.usage.versions) + self.admitted, more)
 
     def can_afford_measuring(self, now_s: float) -> bool:
         """Return whether the bucket is small enough, or its last measurement old enough, to measure it again."""
@@ -101,21 +95,17 @@ class Quotas:
     """The service that measures the usage of buckets, and refuses writes that would exceed a bucket's quota.
 
     Bodies of unknown length are held in `spool_directory`, or in the system's temporary directory if that is None.
+    If `is_alone` is true, no other node writes, and the service claims no shares.
     """
 
-    def __init__(self, node: Node, clock: Clock, spool_directory: Path | None = None) -> None:
+    def __init__(
+        self, node: ObjectNode, clock: Clock, spool_directory: Path | None = None, *, is_alone: bool = False
+    ) -> None:
+        self._is_alone = is_alone
         self.spool_directory = spool_directory
         self._node = node
         self._clock = clock
         self._ledgers: dict[tuple[str, str], _Ledger] = {}
-
-    @property
-    def has_ledgers(self) -> bool:
-        """Whether this node tracks the usage of any bucket.
-
-        If it does not, `reserve` has no effect for a bucket without a quota.
-        """
-        return bool(self._ledgers)
 
     async def usage(self, bucket: Bucket, fresh: bool) -> Usage:
         """Return a bucket's usage, which is measured by listing the bucket.
@@ -140,24 +130,46 @@ class Quotas:
 
         Raises:
             QuotaExceeded: The write would exceed the bucket's limit on bytes or objects.
+            Overloaded: The quota is new, and no node has finished measuring the bucket.
+            NoQuorum: The node could not claim a share of the quota.
+        """
+        if (quota := bucket.documents.quota) is not None:
+            wanted, _ = await self._growth(bucket, path, size_bytes, repeats)
+            await self._reserve(bucket, quota, wanted)
+
+    async def commit(
+        self,
+        bucket: Bucket,
+        path: str,
+        size_bytes: int,
+        condition: Condition,
+        write: Callable[[Condition], Awaitable[Written]],
+        repeats: Repeats | None = None,
+    ) -> Written:
+        """Reserve quota as `reserve` does, execute a write with the precondition `condition`, and return its result.
+
+        The errors are those of `reserve` and of `write`, and Overloaded if other writes of the path keep coming first.
+
+        Args:
+            write: Writes the path under the given condition. It is called again only after it has been refused.
         """
         if (quota := bucket.documents.quota) is None:
-            if self._ledgers and (known := self._ledgers.get((bucket.name, bucket.creation_id))):
-                known.quota = None
-            return
-        ledger, task = self._ledger(bucket), asyncio.current_task()
-        assert task is not None
-        more = await self._growth(bucket, path, size_bytes, repeats) - ledger.running.get(task, _Amount())
-        now_s = self._clock.monotonic_s()
-        if (now_s - ledger.ended_s > FRESH_S or ledger.excess(quota, more)) and ledger.can_afford_measuring(now_s):
-            measuring = self._measuring(bucket, ledger)
-            await asyncio.wait((measuring,), timeout=max(0.0, ledger.began_s + WAIT_S - now_s))
-        if (excess := ledger.excess(quota, more)) is not None:
-            raise QuotaExceeded(f"the bucket {bucket.name} would have {excess}; delete objects or old versions")
-        if task not in ledger.running:
-            task.add_done_callback(ledger.running.pop)
-        ledger.running[task] = ledger.running.get(task, _Amount()) + more
-        ledger.admitted += more
+            return await write(condition)
+        whole = _whole(path, size_bytes)
+        for attempt in range(ATTEMPTS_MAX):
+            wanted, head = await self._growth(bucket, path, size_bytes, repeats)
+            await self._reserve(bucket, quota, wanted)
+            # A condition would count as a client's use of another writer's object, and so permit replacing it.
+            if head is None or wanted == whole or head.is_unread:
+                return await write(condition)
+            may_apply = holds(Put(condition=condition), head)
+            written = await write(Condition("generation_is", generation=head.generation) if may_apply else _NEVER)
+            is_decided = not may_apply and written.generation == head.generation
+            if written.outcome != "refused" or written.is_id_taken or is_decided:
+                return written
+            if attempt == 0 and await self._try_to_reserve(bucket, quota, whole):  # Then it need not compete again.
+                return await write(condition)
+        raise Overloaded(f"{path!r} is being overwritten too often for a bucket that is full; try again")
 
     async def admit(self, bucket: Bucket | None, path: str, body: BodySource, repeats: Repeats) -> BodySource:
         """Reserve quota for a whole request body, and return the body that the caller should store.
@@ -176,21 +188,62 @@ class Quotas:
             return body
         return await spooled(body, self.spool_directory, partial(self.reserve, bucket, path, repeats=repeats))
 
-    async def _growth(self, bucket: Bucket, path: str, size_bytes: int, repeats: Repeats | None) -> _Amount:
-        is_part = path.startswith(UPLOAD_PARTS_START)
-        replaces = is_part or not bucket.is_versioned
+    async def _reserve(self, bucket: Bucket, quota: Quota, wanted: Amount) -> None:
+        ledger, task = self._ledger(bucket), asyncio.current_task()
+        assert task is not None
+        more = wanted - ledger.running.get(task, NOTHING)
+        await self._await_space(bucket, quota, ledger, wanted, more)
+        if task not in ledger.running:
+            task.add_done_callback(ledger.running.pop)
+        ledger.running[task] = ledger.running.get(task, NOTHING) + more
+        ledger.admitted += more
+
+    async def _try_to_reserve(self, bucket: Bucket, quota: Quota, wanted: Amount) -> bool:
+        try:
+            await self._reserve(bucket, quota, wanted)
+        except QuotaExceeded:
+            return False
+        return True
+
+    async def _await_space(self, bucket: Bucket, quota: Quota, ledger: _Ledger, wanted: Amount, more: Amount) -> None:
+        """Return once the current task may write `wanted`, of which the ledger lacks `more`, or raise as `reserve`."""
+        shortage = None
+        for poll in range(POLLS_MAX + 1):
+            now_s = self._clock.monotonic_s()
+            is_due = shortage or now_s - ledger.ended_s > FRESH_S or ledger.excess(quota, more)
+            if (is_due and ledger.can_afford_measuring(now_s)) or (shortage and shortage.excess is None):
+                measuring = self._measuring(bucket, ledger)
+                await asyncio.wait((measuring,), timeout=max(0.0, ledger.began_s + WAIT_S - now_s))
+            if (excess := ledger.excess(quota, more)) is not None:
+                break
+            if ledger.share is None or (shortage := await ledger.share.take(bucket, wanted)) is None:
+                return
+            if (excess := shortage.excess) and not (shortage.is_contended or ledger.can_afford_measuring(now_s)):
+                break
+            if poll:
+                await self._clock.sleep(POLL_S)
+        if excess is None:
+            raise Overloaded(f"the bucket {bucket.name} has a new quota, and is still being measured; try again")
+        raise QuotaExceeded(f"the bucket {bucket.name} would have {excess}; delete objects or old versions")
+
+    async def _growth(
+        self, bucket: Bucket, path: str, size_bytes: int, repeats: Repeats | None
+    ) -> tuple[Amount, Head | None]:
+        """Return what a write would add to its bucket, and the head of its path for which that is true, if any."""
+        replaces = path.startswith(UPLOAD_PARTS_START) or not bucket.is_versioned
         head = await head_with(self._node, path, NULL_VERSION if replaces else None) if replaces or repeats else None
         if head and repeats and any(repeats(each) and size_bytes <= each.size_bytes for each in head.recent):
-            return _Amount()
+            return NOTHING, head
         replaced = head.at(NULL_VERSION) if head and replaces else None
         if replaced is None or replaced.deleted:
-            return _Amount(size_bytes, 0 if is_part else 1)
-        return _Amount(max(0, size_bytes - replaced.size_bytes))
+            return _whole(path, size_bytes), head
+        return Amount(max(0, size_bytes - replaced.size_bytes)), head
 
     def _ledger(self, bucket: Bucket) -> _Ledger:
         key = bucket.name, bucket.creation_id
         known, quota = self._ledgers.pop(key, None), bucket.documents.quota
-        ledger = self._ledgers[key] = known if known and known.quota == quota else _Ledger(quota)
+        share = known.share if known else None if self._is_alone else Share(self._node, self._clock, bucket)
+        ledger = self._ledgers[key] = known if known and known.quota == quota else _Ledger(quota, share)
         if len(self._ledgers) > LEDGERS_MAX:
             del self._ledgers[next(iter(self._ledgers))]
         return ledger
@@ -198,15 +251,21 @@ class Quotas:
     def _measuring(self, bucket: Bucket, ledger: _Ledger) -> asyncio.Task[AmberioError | None]:
         if ledger.measuring is None or ledger.measuring.done():
             ledger.began_s = self._clock.monotonic_s()
-            ledger.measuring = asyncio.create_task(self._measure(bucket.name, ledger))
+            ledger.measuring = asyncio.create_task(self._measure(bucket, ledger))
         return ledger.measuring
 
-    async def _measure(self, name: str, ledger: _Ledger) -> AmberioError | None:
-        over = ledger.admitted - sum(ledger.running.values(), _Amount())  # a list sees all that ended before it began
+    async def _measure(self, bucket: Bucket, ledger: _Ledger) -> AmberioError | None:
+        over = ledger.admitted - sum(ledger.running.values(), NOTHING)  # a list sees all that ended before it began
+        share = ledger.share if ledger.quota else None
+        begun = None
+        with suppress(AmberioError):  # The usage can be shown even if the tally cannot be written.
+            begun = await share.begin_measurement(bucket) if share else None
         try:
-            ledger.usage = await self._count(name)
+            ledger.usage = usage = await self._count(bucket.name)
         except AmberioError as error:
             return error
+        if share and begun:
+            share.end_measurement(begun, Amount(usage.size_bytes, usage.versions))
         ledger.admitted -= over
         ledger.ended_s = self._clock.monotonic_s()
         ledger.took_s = ledger.ended_s - ledger.began_s
@@ -228,3 +287,8 @@ class Quotas:
                 usage.versions += not version.marker
                 usage.size_bytes += version.size_bytes
         return usage
+
+
+def _whole(path: str, size_bytes: int) -> Amount:
+    """Return what a write adds to its bucket if it replaces nothing. A part of an upload is not a version."""
+    return Amount(size_bytes, 0 if path.startswith(UPLOAD_PARTS_START) else 1)

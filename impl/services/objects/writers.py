@@ -24,6 +24,7 @@ from impl.base.model import (
 )
 from impl.base.s3_errors import InvalidArgument, NoSuchVersion, PreconditionFailed
 from impl.config.apis import RuleSettings
+from impl.node.deadlines import write_deadline
 from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
 from impl.node.versions.reading import versions_of
 from impl.protocol.change import named_version, recorded, resolved
@@ -40,7 +41,7 @@ from impl.services.objects.versions import (
     id_of,
     new_global_id,
 )
-from impl.services.outbox import Origin, OutboxEntry, Outboxes, announced, finished, withdrawn
+from impl.services.outbox import PROPOSE_MS, Origin, OutboxEntry, Outboxes, announced, finished, withdrawn
 from impl.services.registers import PathQueues
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.elements import Subject
@@ -279,7 +280,8 @@ class _Writer:
         If the outcome is unknown, the entry remains, to be confirmed or abandoned later by any node.
         """
         try:
-            written = await make()
+            with write_deadline(entry.write_id, entry.time_ms + PROPOSE_MS):
+                written = await make()
         except AmberioError as error:
             if error.outcome == "failed" or isinstance(error, Locked):
                 await self._withdraw(path, entry)

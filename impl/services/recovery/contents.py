@@ -10,7 +10,9 @@ from impl.base.model import (
     CATALOGS_START,
     CONTROL_START,
     JOURNALS_START,
+    KEPT_START,
     LOGS_START,
+    QUOTAS_START,
     SHARES_START,
     STAGED_START,
     SYSTEM_START,
@@ -22,6 +24,7 @@ from impl.base.model import (
 )
 from impl.origin.exclusive.site import SITE_PATH
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES
+from impl.services.recovery.markers import UNMARKED_START
 from impl.services.recovery.record import RECORD, WAREHOUSES_START
 
 SAVED: Final = {
@@ -42,9 +45,12 @@ NOT_SAVED: Final = {
     UPLOADS_START: "clients begin unfinished uploads again",
     UPLOAD_PARTS_START: "the same",
     STAGED_START: "the same",
+    QUOTAS_START: "the buckets are measured again",
+    KEPT_START: "they are writes that were not shipped",
     TRANSACTIONS_START: "a catalog is saved between transactions",
     RECORD: "it describes the checkpoint",
     WAREHOUSES_START: "the same",
+    UNMARKED_START: "only the owner of an origin may write its marker",
     SITE_PATH: "a recovered site has another identity",
     CONTROL_START + "index-replicas": "it names nodes",
     SYSTEM_START + "membership": "the same",

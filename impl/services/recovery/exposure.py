@@ -15,6 +15,7 @@ from impl.base.model import (
     object_of,
 )
 from impl.origin.access import OriginAccess
+from impl.origin.definition import SITE_START
 from impl.origin.interface import RoutedNode
 from impl.services.buckets.transfers import Transfers
 from impl.services.external_log import ExternalLog
@@ -89,6 +90,8 @@ class Exposures:
         if not self._access.backlogs.sees_all(by_node):
             reason = next(iter(failures.values()), "no answer")
             yield Loss("unknown", f"the backlog of {', '.join(sorted(failures))}: {reason}", is_exact=False)
+        elif cause := await self._transfers.transferrer.why_late():
+            yield Loss("unknown", f"recent changes that a late request may undo: {cause}", is_exact=False)
 
     def _merged(self, kind: LossKind, what: str, reports: Sequence[tuple[Mapping[str, int], int]]) -> Loss:
         """Merge the nodes' backlogs into one loss, counting each object once although several replicas report it.
@@ -139,13 +142,19 @@ class Exposures:
 
     async def _of_state(self) -> AsyncIterator[Loss]:
         record = await read_record(self._node)
+        for origin in await self._checkpoints.publisher.markers.pending() if self._checkpoints.is_enabled else ():
+            yield Loss(
+                "state",
+                f"revocations of keys, if you recovered from the outdated checkpoint at {origin.location.url}; delete "
+                f"{SITE_START} there, and run `amberio cluster checkpoint --forget-outdated`",
+            )
         if not self._checkpoints.is_enabled or not record.published.digests:
             has_origin = record.home or await self._checkpoints.publisher.writable()
             reason = "they are not saved yet" if has_origin else "no exclusive origin keeps them"
             reason = reason if self._checkpoints.is_enabled else "recovery.enabled is false"
             yield Loss("state", f"all settings, accounts, tables and volumes: {reason}")
             return
-        for problem in (*record.problems, *self._resolver.fenced()):
+        for problem in (*(f"{old} (as of the last dry run)" for old in record.problems), *self._resolver.fenced()):
             yield Loss("state", f"a recovery would fail: {problem}")
         for name in (*await self._checkpoints.sections(record), VOLUMES):
             saved, now = record.published.digests.get(name, ""), await self._checkpoints.cut(name).digest(record)

@@ -22,10 +22,10 @@ from impl.base.errors import BadSeal
 from impl.base.formats import UNNUMBERED, format_in, require_known
 from impl.base.model import Attributes
 from impl.keys.master import MasterKey, MasterKeys
-from impl.origin.definition import SITE_START
+from impl.origin.definition import MANIFEST_KEY, SITE_START
 
 FORMAT: Final = 2
-MANIFEST: Final = SITE_START + "manifest"
+MANIFEST: Final = MANIFEST_KEY
 CHUNKS: Final = SITE_START + "chunks/"
 SETTINGS: Final = "settings"
 VOLUMES: Final = "volumes"

@@ -7,19 +7,19 @@ section is still the one that it read. So a section never goes back in time, whi
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Protocol
 
 import msgspec
-import structlog
 from msgspec.structs import replace
 
 from impl.base.environment import Clock, Random
 from impl.base.errors import BadSeal, CheckpointDamaged, ForeignCheckpoint, KeyUnavailable, OriginChanged, Overloaded
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.cluster_keys import ClusterKeys
+from impl.origin.bucket.outdated import unmark
 from impl.origin.bucket.retries import InDoubt
 from impl.origin.client.exchange import in_exchange
-from impl.origin.definition import SITE_START
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.interface import RoutedNode
@@ -27,6 +27,7 @@ from impl.protocol.site_events import AbandonOrigin, DeleteSeries, Exchange, Lea
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, CheckpointManifest, Header, Home, Section
+from impl.services.recovery.markers import Markers
 from impl.services.recovery.record import (
     CheckpointRecord,
     Outdated,
@@ -42,8 +43,6 @@ from impl.tracing.tracer import Tracer
 ATTEMPTS_MAX: Final = 16
 FOREIGN_AGAIN_S: Final = 60.0
 """The time for which a node does not ask an origin again after finding another site's checkpoint there."""
-
-log = structlog.get_logger(__name__)
 
 
 class Cut(Protocol):
@@ -97,6 +96,7 @@ class Publisher:
         self.damaged: set[str] = set()
         """The names of the sections whose next save must upload everything again, because chunks are damaged."""
         self.manifests = 0
+        self.markers = Markers(node, resolver)
 
     async def locate(self) -> tuple[CheckpointRecord, OriginTier | None]:
         """Return the cluster's record of the checkpoint, and the origin that should hold the checkpoint.
@@ -109,9 +109,14 @@ class Publisher:
             if record.is_restoring:
                 return record, None
             tier = await self._choose(record)
-            if (home := _home_at(tier) if tier else None) == record.home:
+            if (_home_at(tier) if tier else None) != record.home:
+                if record.default_origin is not None:
+                    await self.markers.mark(record.default_origin)
+                await self._move(record.home, tier)
+            elif tier and not tier.bucket and record.default_origin is None:  # after a recovery or an upgrade
+                await change_record(self._node, partial(_with_default_origin, tier))
+            else:
                 return record, tier
-            await self._move(record.home, home)
         raise Overloaded("the origins keep changing; try again")
 
     async def writable(self) -> list[OriginTier]:
@@ -219,7 +224,7 @@ class Publisher:
     async def replace_outdated(self, outdated: Outdated, current: OriginTier) -> None:
         """Replace an outdated checkpoint with a pointer to `current`, which must already have every section.
 
-        If its origin was abandoned or made read-only, the outdated checkpoint is left for the operator to delete.
+        If its origin was abandoned or made read-only, the outdated checkpoint stays, with the marker of outdated.py.
         """
         tiers = (await self._resolver.route(f"{outdated.home.bucket}/")).tiers
         writable = [tier for tier in tiers if _home_at(tier) == outdated.home and _is_writable(tier)]
@@ -282,8 +287,8 @@ class Publisher:
                 return route.target
         return self._default() or next(iter(await self.writable()), None)
 
-    async def _move(self, before: Home | None, home: Home | None) -> None:
-        site = (await self._resolver.site.identity()).lineage
+    async def _move(self, before: Home | None, tier: OriginTier | None) -> None:
+        site, home = (await self._resolver.site.identity()).lineage, _home_at(tier) if tier else None
 
         def edit(found: CheckpointRecord) -> CheckpointRecord:
             if found.home != before:
@@ -297,15 +302,11 @@ class Publisher:
             last = found.published
             left = [Outdated(before, last.generations, last.series)] if before and before.bucket else []
             found = replace(found, outdated=tuple(each for each in (*found.outdated, *left) if each.home != home))
+            found = replace(found, default_origin=tier.origin if tier and not tier.bucket else None)
             nothing = Published(last.sequence)
             return replace(found, site=site, home=home, published=nothing, pointers=(), verified_ms=0, problems=())
 
         await change_record(self._node, edit)
-        if before and not before.bucket:  # its settings are gone, so no pointer can be left there
-            log.warning(
-                "the former default origin keeps a checkpoint that is no longer updated; "
-                f"delete {SITE_START} there, so that nobody recovers from it"
-            )
 
     async def _base(self, record: CheckpointRecord, tier: OriginTier, *, may_be_cached: bool) -> _Base:
         """Return the origin's manifest, or a new, empty one if it is missing or unusable (spec: `ReadManifest`)."""
@@ -383,6 +384,8 @@ class Publisher:
         await self._keys.sealing_key(DEFAULT_KEY)  # so that the saved canary has it
         await self._resolver.site.create_label_key()  # so that it is saved before any label needs it
         await self._resolver.site.signed_since()  # so that no section of this format lacks it
+        if base.etag and not (record.published.digests or record.inherited):  # back at a former home
+            await unmark(tier.origin_bucket, tier.prefix, record.epoch, tier.id)
         writer = await self._writer(tier, base.manifest, name)
         self._trace.take(base.manifest, writer.base)
         section = replace(await cut.take(await read_record(self._node), writer), format=layout.FORMAT)
@@ -474,6 +477,10 @@ def _is_writable(tier: OriginTier) -> bool:
 
 def _home_at(tier: OriginTier) -> Home:
     return Home(tier.id, tier.bucket)
+
+
+def _with_default_origin(tier: OriginTier, record: CheckpointRecord) -> CheckpointRecord:
+    return replace(record, default_origin=tier.origin) if record.home == _home_at(tier) else record
 
 
 def _is_ours(header: Header | None, record: CheckpointRecord) -> bool:

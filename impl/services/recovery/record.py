@@ -9,6 +9,7 @@ from impl.base.errors import Overloaded
 from impl.base.model import BUCKETS_START, CONTROL_START, SYSTEM_START, Head, WholeBody
 from impl.keys.cluster_keys import CANARY
 from impl.node.interface import ObjectNode
+from impl.origin.definition import Origin
 from impl.protocol.operations import Condition
 from impl.services.recovery.layout import Home, SavedRegister
 from impl.services.registers import live_head, whole_body
@@ -72,6 +73,8 @@ class CheckpointRecord(msgspec.Struct, frozen=True):
     lacks_extents: bool = False
     """Whether some data objects of volumes may not yet have been restored from the checkpoint."""
     outdated: tuple[Outdated, ...] = ()
+    default_origin: Origin | None = None
+    """The default origin, while that is `home`. It is kept for the time when the configuration names another."""
 
     def saved_generations(self, path: str) -> tuple[int, ...]:
         """Return a register's generation in the current checkpoint and in each outdated one, or 0 where it has none."""

@@ -1,6 +1,8 @@
 """The job that decides when the checkpoint is saved, and which actions wait for it (docs/operate/recovery.md).
 
-- A change of settings or tables waits a limited time for the save, and succeeds even if the save does not.
+- A change of settings waits a limited time for the save, and takes effect even if the save fails. If any origin is in
+  write-through mode, the request is then not acknowledged (`require_saved`).
+- In write-through mode, a change of tables or volumes is acknowledged only once it is saved (write_through.py).
 - A write in write-through mode is acknowledged only once the checkpoint includes its bucket and its master key.
   An outdated checkpoint that lacks them, at an origin that the checkpoint has left, is first replaced with a pointer.
 - A deletion is shipped only once no saved table can refer to its object.
@@ -13,7 +15,8 @@ In addition, one node periodically saves volumes, the progress of write-back, an
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
-from contextvars import copy_context
+from contextvars import ContextVar, copy_context
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -29,6 +32,7 @@ from impl.base.errors import (
     Fenced,
     ForeignCheckpoint,
     NotReady,
+    NotSaved,
     NotShipped,
     OutcomeUnknown,
     Overloaded,
@@ -51,7 +55,7 @@ from impl.services.buckets.transfers import TransferStatus
 from impl.services.external_log import ExternalLog
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.cutoffs import Cutoffs
-from impl.services.recovery.cuts import SettingsCut, catalog_modes
+from impl.services.recovery.cuts import SettingsCut
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES, Configuration
 from impl.services.recovery.publisher import Cut, Publisher, url_of
 from impl.services.recovery.record import RECORD, CheckpointRecord, change_record, is_warehouse, read_record
@@ -63,13 +67,27 @@ THROUGH_S: Final = 10.0
 """The longest time for which a request waits for the checkpoint in write-through mode."""
 BRIEF_S: Final = 1.0
 """The longest time for which a request waits for the checkpoint in write-back mode, or after a recent failed save."""
+RETRY_S: Final = 0.5
 COLLECT_EVERY_PASSES: Final = 6
+MARK_EVERY_S: Final = 60.0
 FAILURES_MIN: Final = 3
 """The number of consecutive failures to save a section after which the cluster is reported as degraded."""
 
 Outcome = asyncio.Future[AmberioError | None]
 
 log = structlog.get_logger(__name__)
+
+
+@dataclass
+class SettingsChange:
+    """The save that includes a request's last change of settings, and the loop's time at which that change was made."""
+
+    save: Outcome | None = None
+    made_s: float = 0.0
+
+
+SETTINGS_CHANGE: Final[ContextVar[SettingsChange | None]] = ContextVar("settings_change", default=None)
+"""The place in which `Checkpoints` notes the current request's changes of settings, or None if nobody asks."""
 
 
 class _Saver:
@@ -132,6 +150,7 @@ class Checkpoints(Job):
         self._sections = sections
         self._settings_cut = SettingsCut(node.stores()[0], keys, clock, configuration)
         self._context = copy_context()  # that of no request
+        self._retiring: tuple[set[str], int] = set(), 0
         self._is_running = False
         self._savers: dict[str, _Saver] = {}
         self._generations: dict[str, int] = {}
@@ -149,6 +168,7 @@ class Checkpoints(Job):
             self._task("checkpoint pointers", self._point, often_s),
             self._task("checkpoint garbage", self._collect_garbage, COLLECT_EVERY_PASSES * often_s),
             self._task("restoring volumes", self.extents.restore_all, often_s),
+            BackgroundTask("checkpoint markers", self._mark, every(clock, MARK_EVERY_S), waits_first=True),
         )
 
     def start(self) -> None:
@@ -210,6 +230,17 @@ class Checkpoints(Job):
         if self._is_running and (error := await asyncio.shield(self._begin(section))):
             raise error
 
+    async def save_for_recovery(self, section: str) -> None:
+        """Save a section, and wait until every checkpoint that a recovery accepts has all its earlier changes.
+
+        Raises:
+            AmberioError: The save failed, or an outdated checkpoint could not be replaced.
+        """
+        await self.save(section)
+        await self._replace_outdated()
+        if not self._is_running:  # `save` has done nothing
+            raise NotReady("saving was interrupted")
+
     async def save_all(self) -> None:
         """Save every section of the checkpoint, including volumes. Raise `AmberioError` at the first failure."""
         for name in (*await self.sections(await read_record(self._node)), VOLUMES):
@@ -220,8 +251,8 @@ class Checkpoints(Job):
     async def before_response(self, path: str, head: Head) -> None:
         """Wait until the checkpoint is recent enough to acknowledge the write that produced `head`.
 
-        A change of settings or tables waits a limited time, and never fails here. An object in write-through mode waits
-        until its bucket and its master key are saved.
+        A change of settings waits a limited time, and never fails here, so that an operation with several steps takes
+        effect in an outage. An object in write-through mode waits until its bucket and its master key are saved.
 
         Raises:
             OutcomeUnknown: An object was written, but the settings that it needs could not be saved.
@@ -233,6 +264,32 @@ class Checkpoints(Job):
                 await self._require_settings(path, head)
         elif not _is_preparatory(path, head) and not any(kind.is_preparatory(head) for kind in self._sections):
             await self._after_change(path)
+
+    async def require_saved(self, change: SettingsChange, *, may_move: bool) -> None:
+        """Wait until no recovery would undo a request's change of settings, if any origin is in write-through mode.
+
+        If `change` has no save, the call waits for all earlier changes. If `may_move` is true, the request may have
+        begun to move the checkpoint, and so does not wait until the former origin has a pointer.
+
+        Raises:
+            NotSaved: The settings were not saved within `THROUGH_S` of the change.
+        """
+        if not (self._is_running and self._has_write_through()):
+            return
+        save, made_s = change.save, change.made_s or asyncio.get_running_loop().time()
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(made_s + THROUGH_S):
+                while self._is_running:
+                    try:
+                        if error := await asyncio.shield(save or self._begin(SETTINGS)):
+                            raise error
+                        return None if may_move else await self._replace_outdated()
+                    except (Fenced, ForeignCheckpoint):  # no recovery reads a checkpoint of this site there
+                        return
+                    except AmberioError:  # The client may not be one that should learn about the origin.
+                        save = None
+                    await self._clock.sleep(RETRY_S)
+        raise NotSaved("the change is in effect, but is not saved at the origin yet, so a recovery could undo it")
 
     async def before_removal(self, path: str, head: Head) -> None:
         """Wait until the tables of a bucket are saved, so that an object's deletion may be sent to the origin.
@@ -277,6 +334,10 @@ class Checkpoints(Job):
             raise Overloaded(f"the {section} are not saved yet, and may name the object; nothing was deleted")
         self._trace_removal(section, trace_id, outcome)
 
+    async def before_attachment(self, bucket: str) -> None:
+        """Record that the default origin's copies of a bucket's objects are about to become stale (cutoffs.py)."""
+        await self._cutoffs.before_attachment(bucket)
+
     async def release_name(self, bucket: str) -> None:
         """Wait until the default origin has all deletions under a bucket name, so that the name can be reused.
 
@@ -290,7 +351,7 @@ class Checkpoints(Job):
             async with asyncio.timeout(THROUGH_S):
                 for start in starts:  # in this order: the shipment of an object queues its versions
                     if (await lister.page(start, 1, None, include_deleted=True)).items:
-                        await self._access.backlogs.drain(bucket, (prefix,), with_removals=True)
+                        await self._access.backlogs.drain(bucket, (prefix,))
                 await self._cutoffs.before_creation(bucket)
         except (TimeoutError, NotShipped):  # its message names a key of the former owner
             raise Overloaded(f"a former bucket {bucket} is still being deleted in the origin; try later") from None
@@ -298,11 +359,20 @@ class Checkpoints(Job):
     async def release_keys(self, key_ids: Collection[str]) -> None:
         """Save the settings again, so that a recovery no longer needs these master keys.
 
-        The caller must already have resealed everything else that used the keys.
+        The caller must already have resealed every object that used the keys. A deleted or replaced one cannot be
+        resealed, and may still be at its origin or on its way there. So the backlog of the first call is awaited.
 
         Raises:
-            AmberioError: The save failed, so the keys must not be retired yet.
+            AmberioError: The backlog is not shipped or the save failed, so the keys must not be retired yet.
         """
+        if any("write_back" in tier.origin.modes for tier in self._resolver.tiers()):
+            if self._retiring[0] != set(key_ids):
+                self._retiring = set(key_ids), await self._access.backlogs.exact_stamp()
+            try:
+                async with asyncio.timeout(THROUGH_S):
+                    await self._access.backlogs.drain(None, ("",), stamp=self._retiring[1])
+            except TimeoutError:
+                raise Overloaded("earlier writes are not shipped yet, so an origin may need these keys") from None
         if (await self.publisher.locate())[1] is not None:
             await change_record(self._node, lambda found: replace(found, retired_keys=tuple(sorted(key_ids))))
             with suppress(ForeignCheckpoint):
@@ -321,8 +391,9 @@ class Checkpoints(Job):
             with suppress(ForeignCheckpoint, Fenced):
                 await self.save(TABLES_START + bucket)
         route = await self._resolver.route(f"{bucket}/")
-        with suppress(Fenced):  # no recovery of this site reads that origin
-            await self._cutoffs.after_transfer(bucket, route)
+        if route.transfer == "attach":
+            with suppress(Fenced):  # no recovery of this site reads that origin
+                await self._cutoffs.after_attachment(bucket)
         if route.former is None or route.former.origin.is_read_only:
             return
         _, home = await self.publisher.locate()
@@ -373,13 +444,15 @@ class Checkpoints(Job):
             await self._resolver.route(f"{path.removeprefix(BUCKETS_START)}/")  # it may have the first origin
         outcome = self._begin(section)
         if section.startswith(TABLES_START):
-            modes = await catalog_modes(self._node, self._resolver, section.removeprefix(TABLES_START))
-            if not (is_through := modes <= {"write_through", "shared"}):
-                return
-        else:
-            tiers = self._resolver.tiers()  # none, if this node has only just started
-            is_through = not tiers or any("write_through" in tier.origin.modes for tier in tiers)
+            return  # the catalog waits at the end of its transaction
+        if (change := SETTINGS_CHANGE.get()) is not None:
+            change.save, change.made_s = outcome, asyncio.get_running_loop().time()
+        is_through = not self._resolver.tiers() or self._has_write_through()  # none, if this node has just started
         await asyncio.wait([outcome], timeout=max(BRIEF_S, self._left_s(section, is_through=is_through)))
+
+    def _has_write_through(self) -> bool:
+        origins = (tier.origin for tier in self._resolver.tiers())
+        return any("write_through" in origin.modes and not origin.is_read_only for origin in origins)
 
     def _is_through(self, path: str) -> bool:
         return (tier := self._resolver.latest(path)) is not None and tier.mode_of(path) == "write_through"
@@ -462,7 +535,7 @@ class Checkpoints(Job):
             return
         for name in await self.sections(record):
             await self.save(name)
-        states = await self._access.backlogs.drain("", ("",))
+        states = await self._access.backlogs.drain(None, ("",))
         if log_tier is not None and await log_tier.last_seq() > log_tier.shipped_seq:
             await log_tier.await_shipped()
         counts = {node: state.shipped for node, state in states.items()}
@@ -476,6 +549,10 @@ class Checkpoints(Job):
         await self._replace_outdated()
         tiers = [tier for tier in self._resolver.tiers() if tier.bucket and not tier.origin.is_read_only]
         await each(self.publisher.point, [tier for tier in tiers if not tier.origin.is_detaching])
+
+    async def _mark(self) -> None:
+        if is_ours(self._node, RECORD) and self._node.no_quorum() is None:  # The site may have left its last origin.
+            await self.publisher.markers.retry()
 
     async def _collect_garbage(self) -> None:
         if (sequence := (await read_record(self._node)).published.sequence) != self._collected_sequence:

@@ -235,12 +235,16 @@ class Takeover(JobGroup):
     async def _take_origins(self) -> None:
         """Try to take the fences of all exclusive origins, ignoring the origins that fail.
 
-        An origin that is down does not keep the site closed. It is not used until its fence has been taken.
+        An origin that is down does not keep the site closed. It is not used until its fence has been taken. An origin
+        that answers does, for as long as the leases of the former site last, which may be longer than this site's.
         """
 
         async def take(fence: OriginFence) -> None:
             with suppress(OriginError, TimeoutError):
                 async with asyncio.timeout(WAIT_LEASES * self._context.settings.recovery.lease_s + FENCES_EVERY_S):
+                    await fence.guard(is_write=False)
+            with suppress(OriginError):
+                if fence.is_taking:
                     await fence.guard(is_write=False)
 
         await asyncio.gather(*(take(tier.fence) for tier in self._resolver.tiers()))

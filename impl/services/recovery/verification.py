@@ -17,6 +17,7 @@ from impl.keys.master import MasterKeys
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.fence import read_fence
 from impl.origin.bucket.interface import OriginBucket, OriginEntry
+from impl.origin.bucket.outdated import is_marked
 from impl.origin.definition import RESERVED, SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
 from impl.services.encryption.rotation import sealed_in
 from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
@@ -149,6 +150,19 @@ async def require_no_copy(checkpoint: ClusterCheckpoint, store: SiteStore) -> No
         raise Unrecoverable(
             "this origin looks like a copy, in which objects from before release 1.1 would lose their locks and ACLs, "
             "and could not be decrypted; give --trust-unsigned if you made the copy and nobody has altered it"
+        )
+
+
+async def require_latest(checkpoint: ClusterCheckpoint, store: SiteStore) -> None:
+    """Raise `Unrecoverable` if a site has marked a checkpoint as outdated, when it went on without that origin.
+
+    Raises OriginError if the marker cannot be read.
+    """
+    manifest = checkpoint.manifest
+    if await is_marked(store.origin_bucket, store.prefix, manifest.epoch, manifest.home.origin_id):
+        raise Unrecoverable(
+            "this checkpoint is outdated, because its site went on without writing to this origin; it may bring back "
+            "access keys and policies that were revoked since; recover from the site's last origin if there is one"
         )
 
 

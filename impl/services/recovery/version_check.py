@@ -59,9 +59,9 @@ async def _check_record(store: SiteStore, attachment: str, key: str) -> None:
         return
     separate = records.folder("bodies", attachment) + key.removeprefix(records.folder("versions", attachment))
     ordinary = record.path if attachment == records.DEFAULT_ATTACHMENT else record.path.partition("/")[2]
-    with suppress(NotAtOrigin):
-        body_key = store.prefix + (ordinary if record.link else f"{separate}/{record.name}")
-        if (await store.origin_bucket.head(body_key, record.link)).size_bytes >= stored_bytes:
-            return
+    for body_key, version in [(f"{separate}/{record.name}", ""), *([(ordinary, record.link)] if record.link else ())]:
+        with suppress(NotAtOrigin):
+            if (await store.origin_bucket.head(store.prefix + body_key, version)).size_bytes >= stored_bytes:
+                return
     if (await store.get(key, records.RECORD_BYTES_MAX))[0] == content:
         raise OriginCorrupted(f"version {record.id} of {record.path!r} has no body; run `amberio cluster heal`")

@@ -15,6 +15,7 @@ from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfigurat
 from impl.access.iam.bindings import bound
 from impl.access.policy import Policy, parse
 from impl.access.principal import Bindings
+from impl.access.restrictions import Restriction
 from impl.base.model import BUCKET_OWNER, BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 from impl.base.s3_errors import InvalidBucketName, InvalidRequest
 from impl.origin import definition
@@ -41,6 +42,7 @@ _REGION: Final = "region"
 _VERSIONING: Final = "versioning"
 _ACL: Final = "acl"
 _CREATION_ID: Final = "creation-id"
+_RESTORED: Final = "~"
 OTHER_APIS: Final = frozenset({"internal", "iceberg", "delta-sharing"})
 """The names that no bucket may have, because the URLs of other APIs begin with them."""
 _LABEL: Final = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?"
@@ -93,7 +95,10 @@ class Quota(msgspec.Struct, frozen=True):
 
 
 class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A bucket's configuration as set by clients. `policy` is the text exactly as it was put, "" for none."""
+    """A bucket's configuration as set by clients. `policy` is the text exactly as it was put, "" for none.
+
+    `restrictions` follow from the data filters of the bucket's tables, and only the Iceberg catalog changes them.
+    """
 
     policy: str = ""
     policy_bindings: Bindings = ()
@@ -111,9 +116,12 @@ class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
     quota: Quota | None = None
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[Tag, ...] = ()
+    restrictions: tuple[Restriction, ...] = ()
 
 
 NO_DOCUMENTS: Final = Documents()
+NEW_DOCUMENTS: Final = Documents(public_access_block=PublicAccessBlockConfiguration(True, True, True, True))
+"""The configuration with which every bucket begins. As in S3, it blocks all public access."""
 _NOTHING_BLOCKED: Final = PublicAccessBlockConfiguration()
 
 
@@ -168,9 +176,14 @@ class Bucket(msgspec.Struct, frozen=True):
         return self.documents.ownership != "BucketOwnerEnforced"
 
     @property
+    def restrictions(self) -> tuple[Restriction, ...]:
+        """The directories that are closed to certain callers, whatever is granted to them."""
+        return self.documents.restrictions
+
+    @property
     def protections(self) -> object:
         """An opaque value that changes whenever the bucket's access controls or its versioning state change."""
-        policy = self.documents.policy, self.documents.policy_bindings
+        policy = self.documents.policy, self.documents.policy_bindings, self.documents.restrictions
         return self.owner, self.acl, policy, self.blocked, self.has_acls, self.versioning
 
     def with_documents(self, **changed: object) -> "Bucket":
@@ -196,6 +209,15 @@ class Bucket(msgspec.Struct, frozen=True):
         """Whether an import from an origin created the bucket, and nobody has configured it since."""
         return msgspec.structs.replace(self, etag="") == placeholder(self.name, self.created_ms, self.region)
 
+    @property
+    def lineage(self) -> str:
+        """The creation id that the bucket had before it was first restored from a backup of the configuration."""
+        return self.creation_id.partition(_RESTORED)[0]
+
+    def restored(self, token: str) -> "Bucket":
+        """Return the bucket with a new creation id, made from the unique `token`, and the same `lineage`."""
+        return msgspec.structs.replace(self, creation_id=f"{self.lineage}{_RESTORED}{token}")
+
     def is_same(self, other: "Bucket") -> bool:
         """Return whether both values describe the same bucket, whatever its settings. A recreated bucket differs."""
         return (self.name, self.creation_id) == (other.name, other.creation_id)
@@ -206,8 +228,7 @@ def placeholder(name: str, created_ms: int, region: str) -> Bucket:
 
     The former settings are unknown, so only root keys may use the bucket: it has no owner, and blocks public access.
     """
-    closed = Documents(public_access_block=PublicAccessBlockConfiguration(True, True, True, True))
-    return Bucket(name, created_ms, "", region, documents=closed, creation_id=f"{created_ms:x}-import")
+    return Bucket(name, created_ms, "", region, documents=NEW_DOCUMENTS, creation_id=f"{created_ms:x}-import")
 
 
 def path_of(name: str) -> str:
@@ -274,7 +295,7 @@ def body(bucket: Bucket) -> bytes:
     encoded = msgspec.json.encode(msgspec.structs.replace(bucket.documents, quota=None))
     if len(encoded) > DOCUMENTS_BYTES_MAX:
         raise InvalidRequest(
-            f"The bucket's policy, rules and tags would have {len(encoded)} bytes together; up to "
+            f"The bucket's policy, rules, tags and data filters would have {len(encoded)} bytes together; up to "
             f"{DOCUMENTS_BYTES_MAX} are kept."
         )
     return msgspec.json.encode(bucket.documents)

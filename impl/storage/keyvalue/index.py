@@ -8,6 +8,7 @@ import msgspec
 from sortedcontainers import SortedList
 
 from impl.base.model import NO_BALLOT, Ballot
+from impl.protocol.order import position
 from impl.storage.engine import Waiting
 from impl.storage.keyvalue.records import RegisterRecord
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of
@@ -19,7 +20,7 @@ class IndexEntry(msgspec.Struct, frozen=True, gc=False):
     Attributes:
         deletion: TOMBSTONE or MARKER, or 0 if the path is not deleted.
         is_agreed: Whether the deletion is known to be on a write quorum.
-        unshipped: The write time in milliseconds and the size in bytes of a head that waits to be shipped, or None.
+        unshipped: The stamp and the size in bytes of a head that waits to be shipped, or None.
         unfinalized: The generation at the origin if it is not finalized yet, otherwise 0.
     """
 
@@ -44,7 +45,7 @@ def entry_of(stored: RegisterRecord) -> IndexEntry:
         register.accepted,
         deletion_of(register),
         stored.is_agreed,
-        (head.updated_at_ms, head.size_bytes) if head is not None and stored.is_unshipped else None,
+        (position(register), head.queued_bytes) if head is not None and stored.is_unshipped else None,
         0 if register.is_finalized else register.archived,
         register.quarantined is not None,
     )
@@ -80,7 +81,7 @@ class RegisterIndex:
         self.unfinalized = SortedPaths()
         self.quarantined = SortedPaths()
         self.unshipped = SortedList()
-        """The heads that wait to be shipped, as sorted pairs of the write time in milliseconds and the path."""
+        """The heads that wait to be shipped, as sorted pairs of the stamp and the path."""
 
     @property
     def waiting(self) -> Waiting:

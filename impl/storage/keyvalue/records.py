@@ -26,6 +26,7 @@ import msgspec
 import xxhash
 
 from impl.base.model import Register
+from impl.base.struct_types import json_decoder
 from impl.storage.disk_labels import DiskEntry
 
 EARLY_FORMAT: Final = 1
@@ -107,7 +108,7 @@ def pack(key: str, fields: Any, rest: bytes = b"", kind: Any = None) -> bytes:
     `kind` is the type of `fields`. It is needed only if their class is not enough, as for a list.
     """
     kind = kind or type(fields)
-    content = b"%b\n%b" % (_encode(msgspec.convert(fields, _named(kind), from_attributes=True)), rest)
+    content = b"%b\n%b" % (_encode(msgspec.convert(fields, _decoder(kind).type, from_attributes=True)), rest)
     return _first_line(key, content) + content
 
 
@@ -135,16 +136,20 @@ def _first_line(key: str, content: bytes) -> bytes:
 
 @cache
 def _decoder(kind: Any) -> msgspec.json.Decoder[Any]:
-    return msgspec.json.Decoder(_named(kind))
+    return json_decoder(_named(kind))
 
 
 @cache
-def _named(kind: Any) -> Any:
-    """Return an equivalent type whose structs are encoded with field names, unlike the model's array-like structs."""
+def _named(kind: Any, within: Any = None) -> Any:
+    """Return an equivalent type whose structs are encoded with field names, unlike the model's array-like structs.
+
+    `within` is the struct that contains this type. A struct can be in itself only once: a kept head keeps no heads.
+    """
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        fields = [(field.name, _named(field.type), field.default) for field in msgspec.structs.fields(kind)]
+        own = [it for it in msgspec.structs.fields(kind) if not (kind is within and kind in typing.get_args(it.type))]
+        fields = [(field.name, _named(field.type, kind), field.default) for field in own]
         return msgspec.defstruct(kind.__name__, fields, frozen=True, kw_only=True, omit_defaults=True)
-    origin, arguments = typing.get_origin(kind), typing.get_args(kind)
+    origin, arguments = typing.get_origin(kind), [_named(each, within) for each in typing.get_args(kind)]
     if origin in (types.UnionType, typing.Union):
-        return reduce(operator.or_, map(_named, arguments))
-    return origin[tuple(map(_named, arguments))] if origin in (tuple, list, dict) else kind
+        return reduce(operator.or_, arguments)
+    return origin[tuple(arguments)] if origin in (tuple, list, dict) else kind

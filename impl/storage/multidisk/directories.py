@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from impl.base.environment import Disk
 from impl.base.errors import AmberioError, DiskFailed, DiskFull, NotReady
 from impl.base.signals import Signal
-from impl.protocol.disks import DiskTable, is_complete, successor
-from impl.storage.layout import DISK_TABLE, MIRRORS
+from impl.protocol.disks import DiskTable, is_complete, may_continue, successor
+from impl.storage.layout import DISK_TABLE, DISKS_LOST, MIRRORS
 from impl.storage.multidisk.discovery import Label
 from impl.storage.reserve import Reserve
 
@@ -90,6 +90,8 @@ class Directories:
         self.written: Signal[[int, DiskTable]] = Signal()
         self.of_slots: list[Path] = []
         """The data directory of each slot's disk, indexed by slot. The list is updated in place."""
+        self.are_missing_lost = False
+        """Whether the operator has declared that the missing disks will not be used without the others."""
         self._writing = threading.Lock()
         self._lending = threading.RLock()
         self._least_sequence = 1
@@ -194,7 +196,7 @@ class Directories:
 
         Raises:
             DiskFull: A disk has no space for the table, even in its reserve.
-            DiskFailed: The write failed on the disk `first`, or on all disks.
+            DiskFailed: The write failed on the disk `first` or on all disks, or too few disks are in service.
             NotReady: The process is out of memory or file descriptors.
         """
         try:
@@ -226,6 +228,11 @@ class Directories:
 
     def _write(self, edited: DiskTable, directories: Mapping[int, DataDirectory], first: DataDirectory | None) -> None:
         members = [each for number, each in directories.items() if number in edited.numbers]
+        if not (self.are_missing_lost or may_continue(edited, [each.number for each in members if not each.failure])):
+            raise DiskFailed(
+                "more than half of the node's disks are out of service; mount them and restart the node, or, if they "
+                f"are lost, restart it with the file {DISKS_LOST} (docs/operate/disks.md)"
+            )
         table = successor(edited, [each.number for each in members if each.failure])
         # A disk that is back comes after the others: with a table that only it has, it would seem to have run apart.
         # One that joins is last: until the others name it, a start would not look for its table.

@@ -103,7 +103,7 @@ class OwnedView(ViewProxy):
         return self._filled(self._view.quarantined, after, limit, _FIRST)
 
     def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
-        return self._filled(self._view.unshipped, after, limit, attrgetter("since_ms", "path"), _PATH)
+        return self._filled(self._view.unshipped, after, limit, attrgetter("stamp", "path"), _PATH)
 
     def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
         return self._view.accepted_page(self._slots.intersection(slots), after, limit)
@@ -116,7 +116,7 @@ class OwnedView(ViewProxy):
         after, path = (-1, ""), ""
         while rows := self.unshipped(after, TOTALS_PAGE_ROWS):
             count, size_bytes = count + len(rows), size_bytes + sum(row.size_bytes for row in rows)
-            after = rows[-1].since_ms, rows[-1].path
+            after = rows[-1].stamp, rows[-1].path
         while found := self.quarantined(path, TOTALS_PAGE_ROWS):
             refused, path = refused + len(found), found[-1][0]
         return count, size_bytes, refused

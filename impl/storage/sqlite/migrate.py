@@ -83,6 +83,9 @@ STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
     16: _lock_out,  # cluster version 2
     17: _lock_out,  # cluster version 3
     18: _lock_out,  # cluster version 4
+    19: _lock_out,  # cluster version 5
+    20: _lock_out,  # cluster version 6
+    21: _lock_out,  # cluster version 7
 }
 """The migration to each format from the previous one, by format number. The first starts from an empty file.
 

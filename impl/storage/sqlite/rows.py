@@ -14,6 +14,7 @@ import xxhash
 
 from impl.base.model import Ballot, Head, Quarantine, Register
 from impl.base.summary import summary_of
+from impl.protocol.order import position
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, without_body
 
@@ -80,7 +81,7 @@ def row_of(path: str, slot: int, register: Register) -> SqlRow:
         body = head.body
         encoded = _encode(head if body is None else without_body(head))
         if register.waits_for_origin:
-            since_ms, size_bytes = head.updated_at_ms, head.size_bytes
+            since_ms, size_bytes = position(register), head.queued_bytes
     quarantined = None if register.quarantined is None else _encode(register.quarantined)
     name = path.encode()
     body_checksum = None if body is None else _hash(body)
@@ -181,9 +182,9 @@ def _corrupt(row: Sequence[Any]) -> CorruptRow:
     _, _, _, accepted, accepted_node, _, _, _, unshipped_bytes, quarantined = plain
     is_ballot = isinstance(accepted, int) and isinstance(accepted_node, bytes)
     return CorruptRow(
-        name.decode(errors="replace"),
+        name.decode(errors="backslashreplace"),
         is_path_right,
-        Ballot(accepted, accepted_node.decode(errors="replace")) if is_ballot else Ballot(0, ""),
+        Ballot(accepted, accepted_node.decode(errors="backslashreplace")) if is_ballot else Ballot(0, ""),
         unshipped_bytes if isinstance(unshipped_bytes, int) else None,
         quarantined is not None,
     )

@@ -87,7 +87,7 @@ def _objects(connection: apsw.Connection, request: DiskScan) -> Rows:
     found = _in_bulk(connection, request, partial(_bulk_heads, head_bytes_max=request.advanced.long_head_bytes))
     if found is None:
         return _rows(connection, request, "INDEXED BY objects", "deletion = 0")
-    if not request.with_older and any(register.head and register.head.older for _, register in found):
+    if not request.with_older and any(row.head and (row.head.older or row.head.kept) for _, row in found):
         found = [(path, without_older(register)) for path, register in found]
     return Rows(found, len(found) >= request.limit)
 

@@ -106,7 +106,7 @@ def query_results(engine: Engine, view: View) -> QueryResults:
         "at": view.at(PATHS[::-1], ADVANCED_DEFAULTS.scan_bytes_max),
         "lacking": view.lacking(DELETIONS),
         "unshipped": waiting,
-        "next unshipped": [view.unshipped((each.since_ms, each.path), 1) for each in waiting],
+        "next unshipped": [view.unshipped((each.stamp, each.path), 1) for each in waiting],
     }
     for page in PAGES:
         rows = view.page(*page, with_bodies=True) + view.page(*page, with_bodies=False)
@@ -174,7 +174,7 @@ class Model(msgspec.Struct, frozen=True):
             for path, each in rows.items()
             if each.head and each.waits_for_origin
         ]
-        waiting.sort(key=lambda each: each.since_ms)
+        waiting.sort(key=lambda each: each.stamp)
         refused = [(path, each.quarantined) for path, each in rows.items() if each.quarantined]
         unfinalized = [(path, each.archived) for path, each in rows.items() if each.archived and not each.is_finalized]
         accepted = {path: each.accepted for path, each in rows.items() if each.accepted}

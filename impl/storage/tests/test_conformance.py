@@ -17,13 +17,19 @@ from hypothesis import strategies as st
 from impl.base.errors import AmberioError
 from impl.base.model import (
     NO_BALLOT,
+    NOTHING_AFTER,
     UNPROMISED,
     Ballot,
     Register,
+    Unshipped,
     vacant,
 )
 from impl.protocol import events
 from impl.protocol.acceptor import AcceptorStep
+from impl.protocol.change import apply
+from impl.protocol.operations import Delete, Put
+from impl.protocol.order import Queueing
+from impl.protocol.origin_fields import OriginTerms
 from impl.storage.steps import Committed
 from impl.storage.store import Store
 from impl.storage.tests.engines import SLOTS, OpenStore, every_engine, play, scratch, serving, slot
@@ -285,3 +291,25 @@ def test_a_slot_that_is_caught_up_promises_no_less_than_was_promised_before(
         assert (await store.registers.read("lost")).accepted == Ballot(20, "n1"), "a path that has a row is as it was"
 
     play(engine, tmp_path, catch_up, inspect)
+
+
+@every_engine
+def test_a_kept_head_its_place_in_the_queue_and_the_highest_stamp_survive_a_restart(
+    engine: OpenStore, tmp_path: Path
+) -> None:
+    written = Put(
+        etag="e", size_bytes=4, body=b"body", terms=OriginTerms("o", queueing=Queueing(7, is_write_back=True))
+    )
+    head = apply(Delete(terms=OriginTerms("o", queueing=Queueing(9))), apply(written, None).head).head
+    register = Register(Ballot(1, "n1"), Ballot(1, "n1"), head)
+
+    async def write(store: Store) -> None:
+        await store.registers.apply("p", slot("p"), lambda _: AcceptorStep(register, True, None))
+
+    async def read(store: Store) -> None:
+        assert await store.registers.read("p") == register
+        assert await store.queries.unshipped(NOTHING_AFTER, 9) == [Unshipped(7, "p", slot("p"), 4)]
+        assert store.registers.backlog.stamp >= 9
+
+    play(engine, tmp_path, write)
+    play(engine, tmp_path, read)

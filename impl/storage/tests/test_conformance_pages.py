@@ -122,7 +122,7 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
     oldest = NOTHING_AFTER
     while waiting := await store.queries.unshipped(oldest, limit):
         found["unshipped"] += waiting
-        oldest = waiting[-1].since_ms, waiting[-1].path
+        oldest = waiting[-1].stamp, waiting[-1].path
     return found
 
 

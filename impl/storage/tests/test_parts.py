@@ -6,6 +6,7 @@ import os
 import random
 from collections.abc import Sequence
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given, settings
@@ -13,9 +14,12 @@ from hypothesis import strategies as st
 
 from impl.base.environment import RealDisk
 from impl.base.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.base.model import Code, PartRef
+from impl.bodies import shard
 from impl.config.limits import ADVANCED_DEFAULTS
+from impl.config.storage import RS_BACKEND
 from impl.storage.layout import DiskLayout
-from impl.storage.parts import BlockChecksums, PartStore
+from impl.storage.parts import BlockChecksums, PartStore, ShardStore
 from impl.storage.slot_files import SlotFiles
 from impl.storage.tests.rig import BadSectors
 
@@ -215,5 +219,69 @@ def test_a_span_is_served_unless_one_of_its_own_blocks_is_damaged(
         (DiskLayout(directory).parts(SLOT) / digest).write_bytes(LONG[:damaged] + rest)
         assert await parts.get_pieces(SLOT, digest, [span]) == (None if is_hit else {span: LONG[ends[0] : span.stop]})
         await parts.close()
+
+    asyncio.run(scenario())
+
+
+SHARD = shard.split(PartRef("0" * 64, 2 * len(LONG), Code(2, 0, 1, RS_BACKEND)), [LONG, LONG])[0]
+SPAN = range(70_000, 74_096)
+PIECE = shard.Piece(SHARD.digests, LONG[SPAN.start : SPAN.stop])
+
+
+class CountingDisk(RealDisk):
+    read_bytes = 0
+
+    def read(self, file: Path, span: range | None = None) -> bytes:
+        self.read_bytes += len(content := super().read(file, span))
+        return content
+
+    def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
+        self.read_bytes += sum(map(len, spans))
+        return super().read_spans(file, spans)
+
+
+def shards_on(disk: RealDisk, directory: Path) -> ShardStore:
+    return ShardStore(SlotFiles(DiskLayout(directory), disk), Mock(serving={}), disk, ADVANCED_DEFAULTS)
+
+
+def test_a_range_for_a_peer_takes_its_own_block_and_is_refused_if_that_is_damaged(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        disk, digest = CountingDisk(), hashlib.sha256(LONG).hexdigest()
+        parts = PartStore(SlotFiles(DiskLayout(tmp_path), disk))
+        await parts.put(SLOT, digest, [LONG])
+        assert await parts.get_range(SLOT, digest, SPAN) == PIECE.content
+        assert disk.read_bytes == ADVANCED_DEFAULTS.checksum_block_bytes
+        (DiskLayout(tmp_path).parts(SLOT) / digest).write_bytes(LONG[::-1])
+        with pytest.raises(ChecksumMismatch):
+            await parts.get_range(SLOT, digest, SPAN)
+
+    asyncio.run(scenario())
+
+
+def test_a_range_of_a_shard_takes_its_own_block_and_the_header_once_the_shard_is_verified(tmp_path: Path) -> None:
+    async def read_bytes(shards: ShardStore) -> int:
+        disk.read_bytes = 0
+        assert await shards.get_piece(SLOT, SHARD.name, SPAN) == PIECE
+        return disk.read_bytes - shard.header_bytes(SHARD.name)
+
+    async def scenario() -> list[int]:
+        writer, restarted = shards_on(disk, tmp_path), shards_on(disk, tmp_path)
+        await writer.put(SLOT, SHARD.name, [*map(bytes, SHARD.chunks())])
+        return [await read_bytes(shards) for shards in (writer, restarted, restarted)]
+
+    disk, block_bytes = CountingDisk(), ADVANCED_DEFAULTS.checksum_block_bytes
+    assert asyncio.run(scenario()) == [block_bytes, len(SHARD.content), block_bytes]
+
+
+@pytest.mark.parametrize("damaged", [0, 150, SPAN.start + 1000])
+def test_a_shard_is_quarantined_if_its_header_or_the_range_is_damaged_later(tmp_path: Path, damaged: int) -> None:
+    async def scenario() -> None:
+        shards, content = shards_on(RealDisk(), tmp_path), bytearray().join(SHARD.chunks())
+        await shards.put(SLOT, SHARD.name, [bytes(content)])
+        content[damaged] ^= 1
+        (DiskLayout(tmp_path).parts(SLOT) / SHARD.name).write_bytes(content)
+        with pytest.raises(ChecksumMismatch):
+            await shards.get_piece(SLOT, SHARD.name, SPAN)
+        assert await shards.missing(SLOT, [SHARD.name]) == [SHARD.name]
 
     asyncio.run(scenario())

@@ -32,7 +32,7 @@ resource "aws_s3_bucket_versioning" "it" {
 }
 
 resource "aws_s3_bucket_acl" "it" {
-  bucket = local.bucket
+  bucket = aws_s3_bucket_public_access_block.it.bucket
   acl    = var.revision == 1 ? "private" : "public-read"
 }
 

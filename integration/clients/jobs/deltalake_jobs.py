@@ -1,5 +1,7 @@
 """Test jobs for delta-rs, which commits by creating the next numbered log object only if it is absent."""
 
+import hashlib
+import random
 from typing import Any
 
 import pyarrow as pa
@@ -106,6 +108,41 @@ def alter(url: str, uri: str) -> dict[str, Any]:
     table.vacuum(retention_hours=0, enforce_retention_duration=False, dry_run=False)
     newest = DeltaTable(uri, storage_options=options(url))
     return {"before": before, "after": _counts(newest), "files": sorted(newest.file_uris())}
+
+
+def _digest(bodies: list[bytes]) -> str:
+    return hashlib.sha256(b"".join(sorted(hashlib.sha256(body).digest() for body in bodies))).hexdigest()
+
+
+def churn(url: str, bucket: str, seed: int) -> list[str]:
+    """Overwrite a table, append to it, compact it, write a checkpoint and vacuum, three times.
+
+    Return a digest of the table's rows after each write, computed without reading the table.
+    """
+    uri, rng, committed = f"s3://{bucket}/table", random.Random(seed), []
+    for _ in range(3):
+        bodies: list[bytes] = []
+        for mode in ("overwrite", "append", "append", "append"):
+            written = [rng.randbytes(1000) for _ in range(rng.choice((1, 30, 200)))]
+            write_deltalake(uri, pa.table({"body": written}), mode=mode, storage_options=options(url))
+            bodies += written
+            committed.append(_digest(bodies))
+        table = DeltaTable(uri, storage_options=options(url))
+        table.optimize.compact()
+        table.create_checkpoint()
+        table.vacuum(retention_hours=0, enforce_retention_duration=False, dry_run=False)
+    return committed
+
+
+def read_copies(directories: list[str]) -> list[str]:
+    """Read the table of `churn` in local copies of its bucket. Return the digest or the error for each copy."""
+    found = []
+    for directory in directories:
+        try:
+            found.append(_digest([row["body"] for row in _rows(DeltaTable(f"{directory}/table"), "select * from t")]))
+        except Exception as error:
+            found.append(repr(error))
+    return found
 
 
 if __name__ == "__main__":

@@ -1,13 +1,14 @@
 """Test jobs for clients of the Iceberg catalog and of Delta Sharing.
 
-These clients are given no S3 key. Only deltalake and the SQL catalog of `time_commits` get one. The credentials are
-those that `Nodes` configures, and alice owns the warehouse `lake`.
+These clients are given no S3 key. Only deltalake, `purge_source` and the SQL catalog of `time_commits` get one. The
+credentials are those that `Nodes` configures, and alice owns the warehouse `lake`.
 """
 
 import json
 import multiprocessing
 import time
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from importlib.resources import files
 from itertools import product
@@ -16,11 +17,13 @@ from typing import Any
 
 import pyarrow as pa
 from job import respond
+from pyarrow import parquet
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.exceptions import CommitStateUnknownException, ServiceUnavailableError
 from pyiceberg.transforms import BucketTransform
 from pyiceberg.types import LongType
 
+S3_KEY = {"s3.access-key-id": "AKIAALICE", "s3.secret-access-key": "AKIAALICE-secret"}
 WAYS = {
     "vended": {},
     "planned": {"scan-planning-mode": "server"},
@@ -58,9 +61,7 @@ def fill(url: str, names: list[str]) -> None:
                 staged.append(rows(first, first + 1))
         lake.load_table(f"db.{name}").delete("id = 1")
     lake.load_table("db.renamed").update_schema().rename_column("email", "mail").commit()
-    options = {"endpoint_url": url, "allow_http": "true", "region": "us-east-1"}
-    options |= {"access_key_id": "AKIAALICE", "secret_access_key": "AKIAALICE-secret"}
-    feed = {"delta.enableChangeDataFeed": "true"}
+    options, feed = _delta_options(url), {"delta.enableChangeDataFeed": "true"}
     delta = DeltaTable.create(
         "s3://lake/delta", rows(0).schema, partition_by="region", configuration=feed, storage_options=options
     )
@@ -68,6 +69,11 @@ def fill(url: str, names: list[str]) -> None:
         write_deltalake(delta, rows(first, first + 1), mode="append")
     delta.create_checkpoint()
     delta.delete("id = 1")
+
+
+def _delta_options(url: str) -> dict[str, str]:
+    options = {"endpoint_url": url, "allow_http": "true", "region": "us-east-1"}
+    return options | {"access_key_id": "AKIAALICE", "secret_access_key": "AKIAALICE-secret"}
 
 
 def evolve(url: str) -> dict[str, Any]:
@@ -137,6 +143,65 @@ def read(url: str, name: str, who: str, others: list[str]) -> dict[str, Any]:
     return seen
 
 
+def revoke(url: str) -> dict[str, list[bool]]:
+    """Return for each way of access whether bob can read a file of `db.lent` while he has a role, and afterwards."""
+    owner, seen = catalog(url), {}
+    owner.create_table("db.lent", rows(0).schema).append(rows(1))
+    binding = f"{url}/iceberg/v1/lake/namespaces/db/tables/lent/role-binding"
+
+    def can_read(table: Any) -> bool:
+        with suppress(Exception), table.io.new_input(table.metadata_location).open() as file:
+            return bool(file.read())
+        return False
+
+    for way in ("vended", "signed"):
+        owner._session.put(binding, json={"role": "TableReader", "principals": ["bob"]}).raise_for_status()
+        seen[way] = [can_read(table := catalog(url, "bob", **WAYS[way]).load_table("db.lent"))]
+        owner._session.put(binding, json={"role": "TableReader", "principals": []}).raise_for_status()
+        seen[way].append(can_read(table))
+    return seen
+
+
+def purge_source(url: str) -> list[int]:
+    """Add the data file of one table to another, purge the first table, and return the ids in the second."""
+    lake = catalog(url, **S3_KEY, **{"header.X-Iceberg-Access-Delegation": "none"})
+    source, heir = (lake.create_table(f"db.{name}", rows(0).schema) for name in ("source", "heir"))
+    with source.io.new_output(location := f"{source.location()}/data/rows.parquet").create() as file:
+        parquet.write_table(rows(1, 2), file)
+    for table in (source, heir):
+        table.add_files([location])
+    lake.purge_table("db.source")
+    return ids(lake.load_table("db.heir").scan().to_arrow())
+
+
+def drop_emails(url: str) -> None:
+    """Create the Iceberg table `db.narrow` and the Delta table `narrow`, and then drop the column `email` of each.
+
+    The Iceberg table keeps its file. The Delta table is overwritten, so only its version 0 has the column.
+    """
+    from deltalake import write_deltalake
+
+    (table := catalog(url).create_table("db.narrow", rows(0).schema)).append(rows(1))
+    table.update_schema().delete_column("email").commit()
+    write = partial(write_deltalake, "s3://lake/narrow", storage_options=_delta_options(url))
+    write(rows(1))
+    write(rows(1).drop_columns("email"), mode="overwrite", schema_mode="overwrite")
+
+
+def write_local_time(url: str, time_of_day: str) -> None:
+    """Create the table `db.local`, whose only value is an ISO 8601 timestamp without a time zone."""
+    local = pa.table({"at": [datetime.fromisoformat(time_of_day)]})
+    catalog(url).create_table("db.local", local.schema).append(local)
+
+
+def receive_local_time(profile: dict[str, Any]) -> list[str]:
+    """Read the shared table `local.db.local` with the official client's defaults, and return its timestamps."""
+    import delta_sharing
+
+    Path("profile").write_text(json.dumps(profile))
+    return [each.isoformat() for each in delta_sharing.load_as_pandas("profile#local.db.local")["at"]]
+
+
 def race(urls: list[str], turns: int) -> None:
     """Append `turns` rows to the table `db.race` from each of several concurrent processes, one for each URL.
 
@@ -179,7 +244,7 @@ def time_commits(url: str, database: str, commits: int) -> dict[str, list[float]
     Returns:
         The duration of each commit in seconds, under the keys "Amberio" and "PostgreSQL".
     """
-    s3 = {"s3.endpoint": url, "s3.access-key-id": "AKIAALICE", "s3.secret-access-key": "AKIAALICE-secret"}
+    s3 = {"s3.endpoint": url, **S3_KEY}
     sql = load_catalog("sql", type="sql", uri=database, warehouse="s3://lake/sql", **s3, **{"s3.region": "us-east-1"})
     sql.create_namespace("db")
     tables = {
@@ -221,4 +286,5 @@ def receive(profile: dict[str, Any], names: list[str]) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    respond({job.__name__: job for job in (fill, evolve, duck, read, race, time_commits, receive)})
+    of_catalog = fill, evolve, duck, read, revoke, purge_source, drop_emails, write_local_time, race, time_commits
+    respond({job.__name__: job for job in (*of_catalog, receive, receive_local_time)})

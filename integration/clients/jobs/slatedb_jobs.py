@@ -6,6 +6,7 @@ if the key is absent.
 
 import asyncio
 import hashlib
+import random
 from collections.abc import Awaitable
 from typing import Any
 
@@ -31,6 +32,8 @@ EVERYTHING = KeyRange(start=None, start_inclusive=False, end=None, end_inclusive
 BATCH = 100
 ROUNDS_MAX = 500
 """The limit on the rounds of writes that `write` makes while it waits for a compaction."""
+
+READ_S = 60
 
 SETTINGS = {
     "flush_interval": '"20ms"',
@@ -120,13 +123,18 @@ async def _write_large(url: str, bucket: str, path: str, values: int) -> dict[st
     return digest(expected)
 
 
+async def _scan(db: Db) -> dict[bytes, bytes]:
+    found, rows = {}, await db.scan(EVERYTHING)
+    while page := await rows.next_batch(1000):
+        found |= {bytes(row.key): bytes(row.value) for row in page}
+    return found
+
+
 async def _read(url: str, bucket: str, path: str, collect: bool) -> dict[str, Any]:
     if collect:
         await _collect(url, bucket, path)
     db = await opened(url, bucket, path)
-    found, rows = {}, await db.scan(EVERYTHING)
-    while page := await rows.next_batch(1000):
-        found |= {bytes(row.key): bytes(row.value) for row in page}
+    found = await _scan(db)
     alone = sorted(found)[:: max(1, len(found) // 100)]
     for key in alone:
         assert await db.get(key) == found[key], key
@@ -146,6 +154,43 @@ async def _collect(url: str, bucket: str, path: str) -> None:
         detach_options=GarbageCollectorScheduleOptions(),
     )
     await AdminBuilder(path, store(url, bucket)).build().run_gc_once(options)
+
+
+async def _churn(url: str, bucket: str, seed: int) -> list[str]:
+    rng, committed = random.Random(seed), []
+    admin = AdminBuilder("db", store(url, bucket)).build()
+    db = await opened(url, bucket, "db")
+    expected = await _scan(db)
+    for turn in range(1, ROUNDS_MAX):
+        batch = WriteBatch()
+        first, *others = (b"key %03d" % number for number in rng.sample(range(300), rng.choice((2, 20, 100))))
+        batch.delete(first)
+        expected.pop(first, None)
+        for key in others:
+            expected[key] = rng.randbytes(1000)
+            batch.put(key, expected[key])
+        await (await db.write(batch)).await_durable()
+        committed.append(digest(expected)["sha256"])
+        if turn % 2 == 0:
+            await db.flush_with_options(FlushOptions(flush_type=FlushType.MEM_TABLE))
+        if turn >= 12 and await admin.list_checkpoints(None):
+            break
+    await db.shutdown()
+    for checkpoint in await admin.list_checkpoints(None):  # each compaction leaves one, which protects its inputs
+        await admin.delete_checkpoint(checkpoint.id)
+    await _collect(url, bucket, "db")
+    return committed
+
+
+async def _read_copy(directory: str) -> str:
+    try:
+        async with asyncio.timeout(READ_S):
+            db = await DbBuilder(f"{directory}/db", ObjectStore.resolve("file:///")).build()
+            found = await _scan(db)
+            await db.shutdown()
+    except (Error, TimeoutError) as error:
+        return repr(error)
+    return str(digest(found)["sha256"])
 
 
 async def _fence(urls: list[str], bucket: str, path: str, writers: int, each: int) -> dict[str, Any]:
@@ -217,6 +262,16 @@ def read(url: str, bucket: str, path: str, collect: bool = False) -> dict[str, A
     If `collect` is true, first run SlateDB's garbage collector to delete every object that is no longer referenced.
     """
     return _now(_read(url, bucket, path, collect))
+
+
+def churn(url: str, bucket: str, seed: int) -> list[str]:
+    """Write batches until SlateDB has compacted its tables, and collect garbage. Return a digest for each batch."""
+    return _now(_churn(url, bucket, seed))
+
+
+def read_copies(directories: list[str]) -> list[str]:
+    """Open the database of `churn` in local copies of its bucket. Return the digest or the error for each copy."""
+    return [_now(_read_copy(directory)) for directory in directories]
 
 
 def fence(urls: list[str], bucket: str, path: str, writers: int, each: int) -> dict[str, Any]:

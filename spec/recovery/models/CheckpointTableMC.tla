@@ -14,12 +14,13 @@ CONSTANT Shipper
 
 VARIABLES table,     \* the last commit
           files,     \* the files in the cluster
+          queued,    \* the files that wait to be shipped, even if they are deleted (Order.tla)
           shipped,   \* the files at the origin
           manifest,  \* at the origin
           recorded,  \* the commit of a manifest that the cluster has noted
           taken      \* by node: the commit that it has read
 
-ofFiles == <<table, files, shipped>>
+ofFiles == <<table, files, queued, shipped>>
 
 TheSeries == CHOOSE s \in Series : TRUE
 Table(number, commit) ==
@@ -29,16 +30,19 @@ Saver(n) == SaverOf(n, "tables")
 
 MCInit ==
     /\ Init
-    /\ table = 0 /\ files = {0} /\ shipped = {0}
+    /\ table = 0 /\ files = {0} /\ queued = {} /\ shipped = {0}
     /\ manifest \in [series : Series, sequence : {1}, sections : {{Table(1, 0)}}, etag : ETag]
     /\ recorded = 0 /\ taken = [n \in Node |-> 0]
 
-Commit == table + 1 \in Content /\ table' = table + 1 /\ files' = files \cup {table + 1} /\ UNCHANGED <<vars, shipped>>
+Commit ==
+    /\ table + 1 \in Content /\ table' = table + 1
+    /\ files' = files \cup {table'} /\ queued' = queued \cup {table'}
+    /\ UNCHANGED <<vars, shipped>>
 
-\* A client deletes a file that the table no longer names. If it was not shipped, it never will be.
-Expire(f) == f < table /\ files' = files \ {f} /\ UNCHANGED <<vars, table, shipped>>
+\* A client deletes a file that the table no longer names. If it was not shipped, it stays queued.
+Expire(f) == f < table /\ files' = files \ {f} /\ queued' = queued /\ UNCHANGED <<vars, table, shipped>>
 
-Ship(f) == shipped' = shipped \cup {f} /\ UNCHANGED <<vars, table, files>>
+Ship(f) == shipped' = shipped \cup {f} /\ queued' = queued \ {f} /\ UNCHANGED <<vars, table, files>>
 
 \* The first manifest stands for one that the cluster has published, so a node has seen it before any deletion.
 Remove(f) ==
@@ -46,7 +50,7 @@ Remove(f) ==
     \/ (\E r \in removals : r.stage = "deferred") /\ BeginSave(Shipper, "tables") /\ UNCHANGED ofFiles
     \/ ScanTables(Shipper, "tables", ToString(table)) /\ UNCHANGED ofFiles
     \/ EndSave(Shipper, "tables") /\ UNCHANGED ofFiles
-    \/ ShipRemoval(Shipper, "tables", f) /\ shipped' = shipped \ {f} /\ UNCHANGED <<table, files>>
+    \/ ShipRemoval(Shipper, "tables", f) /\ shipped' = shipped \ {f} /\ UNCHANGED <<table, files, queued>>
 
 Read(n) == manifest \notin seen[n] /\ ReadManifest(n, manifest, FALSE) /\ UNCHANGED <<manifest, recorded, taken>>
 
@@ -59,8 +63,7 @@ Take(n) ==
 
 Upload(n) ==
     /\ Saver(n).step = "upload"
-    /\ taken[n] \notin files \ shipped  \* the backlog is drained
-    /\ taken[n] \in files \cup shipped  \* and no deletion has overtaken a shipment
+    /\ taken[n] \notin queued  \* the backlog is drained
     /\ UploadSection(n, Table(Saver(n).base.number + 1, taken[n]), {}, {})
     /\ taken' = [taken EXCEPT ![n] = 0]
     /\ UNCHANGED <<manifest, recorded>>
@@ -77,7 +80,8 @@ Note(n) ==
     /\ UNCHANGED <<manifest, taken>>
 
 MCNext ==
-    \/ /\ Commit \/ (\E f \in files : Expire(f) \/ Ship(f)) \/ (\E f \in shipped \ files : Remove(f))
+    \/ /\ \/ Commit \/ (\E f \in files : Expire(f))
+          \/ (\E f \in queued : Ship(f)) \/ (\E f \in shipped \ files : Remove(f))
        /\ UNCHANGED <<manifest, recorded, taken>>
     \/ /\ \E n \in Node : Read(n) \/ Take(n) \/ Upload(n) \/ Publish(n) \/ Note(n)
        /\ UNCHANGED ofFiles

@@ -49,7 +49,7 @@ def ask(member: Address, target: str, request: object = None) -> bytes:
         connection.request(*(("GET", target) if request is None else ("POST", target, json.dumps(request))))
         response = connection.getresponse()
         if response.status != 200:
-            raise OSError(f"etcd at {member}: {response.read().decode(errors='replace')}")
+            raise OSError(f"etcd at {member}: {response.read().decode(errors='backslashreplace')}")
         return response.read()
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import yaml
 
+from impl.config.apis import is_loopback
 from tracegen.amberio.model.steps import ACCOUNTS, ROOT
 from tracegen.amberio.scenarios import codes
 from tracegen.amberio.scenarios.scenario import ClusterShape
@@ -108,6 +109,12 @@ def node_config(
     if shape.code != "none":
         config["bodies"] = codes.node_config(shape.code)
     return config | dict(origin)
+
+
+def open_to_clients(sites: Sequence[NodeSite]) -> Sections:
+    """Return the section that lets real nodes serve the run's anonymous clients, if these are on other machines."""
+    is_local = all(is_loopback(site.bind_host or site.host) for site in sites)
+    return NO_SECTIONS if is_local else {"access": {"anonymous_from_network": True}}
 
 
 def merged(*trees: Sections) -> dict[str, Any]:

@@ -92,6 +92,8 @@ def workloads_of(
         ]
     recorder = ObjectRecorder(context.recorder)
     shared = Shared(seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario))
+    if scenario.origin.looks_up:
+        shared.replay_s = scenario.cluster.tombstones[0]
     common = scenario, context, shared
     convergence = Convergence(*common, deployment.flush_traces)
     workloads = (

@@ -78,8 +78,8 @@ def bucket_of(request: Request, name: str = "") -> Bucket:
     request.check(bucket or account != ANONYMOUS, DENIED)
     bucket = request.require(bucket, "404 NoSuchBucket")
     request.require(request["ExpectedBucketOwner"] in (None, bucket.owner), DENIED)
-    if is_charged(request, bucket):
-        request.require(request["RequestPayer"] and account != ANONYMOUS, DENIED)
+    if request.step.api == "s3":
+        require_payment(request, bucket)
     return bucket
 
 
@@ -174,12 +174,18 @@ def tag_set(tags: Mapping[str, str]) -> list[Document]:
     return [{"Key": name, "Value": value} for name, value in tags.items()]
 
 
-def is_charged(request: Request, bucket: Bucket) -> bool:
-    """Return whether the bucket's Requester Pays setting obliges the caller to agree to pay for the request."""
-    if request.step.api != "s3" or bucket.settings.get("requestPayment") != {"Payer": "Requester"}:
-        return False
-    principal = principal_of(request)
-    return principal.account != bucket.owner and not principal.is_root
+def require_payment(request: Request, bucket: Bucket) -> None:
+    """Refuse a request to a Requester Pays bucket if its caller must agree to pay, and has not."""
+    if bucket.settings.get("requestPayment") == {"Payer": "Requester"}:
+        principal = principal_of(request)
+        is_exempt = principal.account == bucket.owner or principal.is_root
+        request.require(is_exempt or (request["RequestPayer"] and principal.account != ANONYMOUS), DENIED)
+
+
+def new_bucket(name: str, owner: str, created: Moment) -> Bucket:
+    """Return a bucket as it is created by any means: with all public access blocked."""
+    settings = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+    return Bucket(name, owner, created, settings={"publicAccessBlock": dict.fromkeys(settings, True)})
 
 
 def blocks(bucket: Bucket, setting: str) -> bool:

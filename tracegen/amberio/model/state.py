@@ -306,11 +306,6 @@ class State(Mutable):
     nodes: tuple[str, ...]
     """The members of the cluster."""
     logged: tuple[str, ...] = LOGGED
-    hidden: dict[str, Bucket] = field(default_factory=dict)
-    """The buckets that a change of `log.buckets` has made unreachable, by name.
-
-    Such a bucket is stored in the log while `logged` lacks its name, or the reverse.
-    """
     history: dict[Chosen, Snapshot] = field(default_factory=dict)
     """The earlier states that steps can read or restore, by sequence number of the log."""
     backups: dict[Chosen, Snapshot] = field(default_factory=dict)

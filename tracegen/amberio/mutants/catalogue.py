@@ -24,7 +24,9 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from checker.errors import CannotCheck
 from checker.resources import package_directory
+from checker.text import read_text, read_toml
 from tracegen.amberio.mutants.definitions import locate
 from tracegen.amberio.mutants.start import NotFoundOnce, offset_of
 from tracegen.core.errors import HarnessError
@@ -124,7 +126,7 @@ def built_in() -> Mapping[str, Mutant]:
     mutants: dict[str, Mutant] = {}
     for file in sorted(PATCHES.glob("*.toml")):
         try:
-            own = msgspec.toml.decode(file.read_bytes(), type=dict[str, Mutant])
+            own = msgspec.convert(read_toml(file), dict[str, Mutant])
         except ValueError as error:
             raise HarnessError(f"{file} is not a valid file of mutants: {error}") from error
         if repeated := own.keys() & mutants.keys():
@@ -146,11 +148,10 @@ def find(name: str) -> Mutant:
             raise HarnessError(f"no mutant is called {name!r}; there are: {', '.join(names())}")
         return built_in()[name]
     try:
-        text = file.read_text(encoding="utf-8")
         if file.suffix in DIFFS:
-            return Mutant(tuple(of_diff(text)))
-        return msgspec.toml.decode(text, type=Mutant)
-    except (OSError, ValueError) as error:
+            return Mutant(tuple(of_diff(read_text(file))))
+        return msgspec.convert(read_toml(file), Mutant)
+    except (CannotCheck, ValueError) as error:
         raise HarnessError(f"{file} is not a usable mutant: {error}") from error
 
 

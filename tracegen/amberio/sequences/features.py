@@ -332,6 +332,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
         {"advanced": {"cache_metadata_bytes_min": 1}},
         needs=("evicted_bodies",),
         excludes=("days",),
+        shape={"tombstone_grace_s": 2.0},  # A register stays for as long after a write with an id.
         prepare=("s3:ListObjectsV2",),
     ),
     # after the origins, so that a narrow run fills a bucket that is already attached

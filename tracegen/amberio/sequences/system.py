@@ -11,6 +11,7 @@ import msgspec
 
 from checker.progress import Notify
 from checker.verdict import Verdict
+from impl.config.yaml_reader import BadYaml, read_yaml
 from tracegen.amberio.cluster.checking import check_site_claims
 from tracegen.amberio.cluster.deployment import simulated_cloud
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
@@ -93,8 +94,8 @@ class SequenceSystem(Amberio):
         if not self.options["steps"].isdecimal() or not int(self.options["steps"]):
             raise HarnessError(f"steps is {self.options['steps']!r}; use a number above 0")
         try:
-            self._config = msgspec.yaml.decode(self.options["config"], type=dict[str, object])
-        except msgspec.DecodeError as error:
+            self._config = msgspec.convert(read_yaml(self.options["config"]), dict[str, object])
+        except (BadYaml, msgspec.ValidationError) as error:
             raise HarnessError(f"config is {self.options['config']!r}; use a YAML mapping: {error}") from None
 
     @classmethod

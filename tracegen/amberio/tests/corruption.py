@@ -31,7 +31,7 @@ class ComposedRun:
         for line in sorted(self._lines, key=lambda line: int(line["rank"])):
             node, incarnation = line["node"], line["incarnation"]
             common = {"node": node, "incarnation": incarnation, "time_ms": 0}
-            start = {"event": "Start", "schema": 2, "cluster_id": "retold", "nodes": self._nodes, "seq": 1}
+            start = {"event": "Start", "schema": 3, "cluster_id": "retold", "nodes": self._nodes, "seq": 1}
             file = files.setdefault((node, incarnation), [common | start])
             file.append(line | {"seq": len(file) + 1})
             numbered[line["path"], event_id(line)] = event_id(file[-1])

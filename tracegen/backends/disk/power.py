@@ -60,7 +60,7 @@ class MountedDisk:
         end_s = clock() + MOUNTED_S
         while not os.path.ismount(self._mountpoint):  # noqa: ASYNC240  # a local stat
             if self._process.returncode is not None or clock() > end_s:
-                output = self._log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
+                output = self._log.read_text(encoding="utf-8", errors="backslashreplace").strip().splitlines()
                 raise HarnessError(
                     f"the disk {self._mountpoint} cannot be mounted: {output[-1] if output else 'no output'}"
                 )

@@ -60,7 +60,7 @@ class Machine:
             except OSError as error:
                 if clock() > end_s:
                     with engine_errors():
-                        output = self._container.logs(tail=5).decode("utf-8", "replace").strip()
+                        output = self._container.logs(tail=5).decode("utf-8", "backslashreplace").strip()
                     raise HarnessError(
                         f"{self.node}'s machine is unreachable at {self.host} ({error}): the harness must run "
                         f"where the engine runs; its output: {output}"

@@ -22,7 +22,7 @@ class Reaper:
 
     def __init__(self, run: str) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "tracegen.backends.docker.reaper", run],
+            [sys.executable, "-P", "-m", "tracegen.backends.docker.reaper", run],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,

@@ -90,7 +90,7 @@ def in_place_of(request: StoreRequest, message: Message) -> StoreRequest:
 
 def headers_of(response: Response) -> dict[str, str]:
     """Return the headers of a response as text."""
-    return {name.decode(): value.decode(errors="replace") for name, value in response.headers.items()}
+    return {name.decode(): value.decode(errors="backslashreplace") for name, value in response.headers.items()}
 
 
 def reply_of(request: Request, response: Response) -> Reply:

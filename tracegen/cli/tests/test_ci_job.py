@@ -1,10 +1,12 @@
-"""A CI job runs in a checkout that may come from a stranger's pull request."""
+"""The reports of a CI job, which runs in a checkout that may come from a stranger's pull request."""
 
+import hashlib
 from pathlib import Path
 
 import pytest
 
 from checker.errors import CannotCheck
+from checker.tla import tlc
 from tracegen.cli.ci_job import SUMMARY, run_job
 
 
@@ -31,3 +33,16 @@ def test_a_directory_of_reports_behind_a_link_is_refused(outside: Path, reports:
     with pytest.raises(CannotCheck, match="is a link"):
         run_job("no command", Path(reports))
     assert list(outside.iterdir()) == []
+
+
+@pytest.mark.usefixtures("outside")
+@pytest.mark.parametrize("option", ["", "--tlc-jar mine.jar", "--tlc-jar=mine.jar"])
+def test_the_summary_names_the_tlc_of_the_job(monkeypatch: pytest.MonkeyPatch, option: str) -> None:
+    monkeypatch.setattr("tracegen.cli.ci_job._execute", lambda arguments: (2, "", "no such run"))
+    monkeypatch.setattr(tlc, "_examined", lambda tool, where: tool)
+    Path("mine.jar").write_bytes(b"mine")
+    tool = tlc.locate(Path("mine.jar") if option else None)
+    run_job(f"checker verify run {option}", Path("reports"))
+    version, checksum = Path("reports", SUMMARY).read_text().splitlines()[-2:]
+    assert f"{tool.release.version} ({tool.origin}, not locked)" in version
+    assert checksum.endswith(hashlib.sha256(tool.jar.read_bytes()).hexdigest())

@@ -16,7 +16,7 @@ ACCEPTED = '{"checks": [{"name": "run"}]}'
 
 
 def checker_is(monkeypatch: pytest.MonkeyPatch, folder: Path, script: str) -> None:
-    """Run this shell script instead of the checker. The run directory is its argument $4."""
+    """Run this shell script instead of the checker. The run directory is its argument $5."""
     program = folder / "checker"
     program.write_text(f"#!/bin/sh\n{script}\n")
     program.chmod(0o755)
@@ -31,7 +31,7 @@ def test_a_checker_that_does_not_end_is_stopped_and_has_accepted_nothing(
     monkeypatch.setattr(checking, "STOP_S", 0.5)
     run_paths = RunPaths(tmp_path)
     run_paths.verdict.write_text(ACCEPTED)  # an earlier one
-    checker_is(monkeypatch, tmp_path, f'{reaction}echo $$ > "$4/pid"; echo ready; exec sleep 600')
+    checker_is(monkeypatch, tmp_path, f'{reaction}echo $$ > "$5/pid"; echo ready; exec sleep 600')
     start = asyncio.create_subprocess_exec
 
     async def start_and_wait(*command: str, **options: Any) -> asyncio.subprocess.Process:

@@ -55,7 +55,7 @@ def test_of_too_many_lines_the_nearest_are_quoted(tmp_path: Path) -> None:
 def test_a_secret_is_masked_wherever_a_sample_or_a_limit_cuts_its_line(tmp_path: Path) -> None:
     long, longer = b"x" * 497 + b"hunter2\n", b"x" * (LINE_BYTES_MAX - 3) + b"hunter2\n"
     chunks = {1.0: b"old hun", 9.0: b"ter2\nnew hun", 10.0: b"ter2\nhunter3 \xff\n" + long + longer, 11.0: b"hunte"}
-    assert quoted(logged(tmp_path, chunks), 10) == ["new ***", "*** \ufffd", "x" * 497 + "***"]
+    assert quoted(logged(tmp_path, chunks), 10) == ["new ***", r"*** \xff", "x" * 497 + "***"]
 
 
 def test_a_file_outside_the_run_is_not_quoted(tmp_path: Path) -> None:

@@ -13,7 +13,8 @@ from checker.progress import Notify
 from checker.untrusted import replace_file, require_regular_files
 from checker.verdict import Verdict, read_verdict
 from tracegen.core.calling import run_interruptibly
-from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import DURATION_S_MAX, Scenario
 from tracegen.core.system import System

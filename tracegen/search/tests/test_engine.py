@@ -62,7 +62,7 @@ def test_runs_are_grouped_by_finding_and_the_saved_scenario_gates_until_the_find
 
 @pytest.mark.deep
 def test_a_correct_system_is_accepted_in_ci_with_what_was_never_reached() -> None:
-    command = " ".join(("tracegen", *SEARCH, TRACED, "--faults=pause", "--max-runs=2", "--no-strict"))
+    command = " ".join(("tracegen", *SEARCH, TRACED, "--faults=pause", "--max-runs=2"))
     assert run_job(command, Path("runs")) == 0
     assert "never reached: Recover, Compact" in Path("runs/summary.md").read_text()
     assert {each.name for each in Path("runs/search-flawed-1").iterdir()} == {"search.json", "junit.xml"}

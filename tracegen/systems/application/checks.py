@@ -72,8 +72,8 @@ def check_trial(trial: Trial, description: Description) -> list[Check]:
     progress = Check(PROGRESS, stuck, [], _ENDS, len(trial.under_faults))
     if not (trial.next_write or trial.inspections):
         return [progress]
-    history = replace(check_history(model.checker, History(history_of(trial, model))), promise=model.promise)
-    checks = [history, progress]
+    history = check_history(model.checker, History(history_of(trial, model)), trusts_workload=True)
+    checks = [replace(history, promise=model.promise), progress]
     if model.has_read:
         reads = [each for inspection in trial.inspections for each in inspection]
         checks.append(all_succeed(READABLE, "unreadable", "The state can always be read.", reads))

@@ -28,6 +28,7 @@ import msgspec
 from checker.operations import brief
 from checker.progress import Notify
 from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted
 from tracegen.runner.scenario_file import read_toml
 from tracegen.systems.application import fork_server
 from tracegen.systems.application.dependencies import read_dependencies
@@ -128,7 +129,7 @@ class Client:
         except _ProcessEnded as error:
             return Reply("unknown", error=str(error))
         if reply.outcome != "ok":
-            return Reply(reply.outcome, error=_one_line(reply.error))
+            return Reply(reply.outcome, error=_one_line(redacted(reply.error, description.settings)))
         try:
             return Reply("ok", msgspec.convert(reply.result, description.model.state_type) if is_read else None)
         except msgspec.ValidationError as error:
@@ -322,7 +323,7 @@ async def open_application(
                         await application._load(options, dependencies.packages, directory)
                 except (_ProcessEnded, TimeoutError) as error:
                     reason = str(error) or f"loading took more than {LOAD_TIMEOUT_S} s"
-                    output = _one_line((directory / LOG_FILE).read_text(encoding="utf-8", errors="replace"))
+                    output = _one_line((directory / LOG_FILE).read_text(encoding="utf-8", errors="backslashreplace"))
                     raise HarnessError(f"{file} cannot be loaded: {reason}. Output: {output or 'none'}") from None
                 yield application
             finally:

@@ -17,6 +17,8 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from uv import find_uv_bin
 
+from checker.errors import CannotCheck
+from checker.text import read_text
 from checker.tla.user_cache import VARIABLE, user_cache
 from tracegen.backends.spawning import die_with_parent
 from tracegen.core.errors import HarnessError
@@ -49,7 +51,7 @@ class Dependencies:
         if process.returncode:
             raise HarnessError(
                 f"uv cannot install {', '.join(self.packages)}; correct the description's dependencies, or name an "
-                f"environment that has them with --python:\n{stderr.decode(errors='replace').strip()}"
+                f"environment that has them with --python:\n{stderr.decode(errors='backslashreplace').strip()}"
             )
         return os.fsdecode(stdout).strip()
 
@@ -61,7 +63,7 @@ def read_dependencies(file: Path, versions: Mapping[str, str]) -> Dependencies:
         HarnessError: The file is unreadable, or the metadata or a version is malformed.
     """
     try:
-        found = _BLOCK.search(file.read_text(encoding="utf-8"))
+        found = _BLOCK.search(read_text(file))
         if not found:
             return Dependencies()
         block, packages = found[0], []
@@ -72,7 +74,9 @@ def read_dependencies(file: Path, versions: Mapping[str, str]) -> Dependencies:
             if requirement.name in versions:
                 requirement.specifier = SpecifierSet(f"=={versions[requirement.name]}")
                 block = re.sub(f"[\"']{re.escape(text)}[\"']", f"'{requirement}'", block)
-    except (OSError, ValueError, msgspec.ValidationError) as error:
+    except CannotCheck as error:
+        raise HarnessError(str(error)) from None
+    except (ValueError, msgspec.ValidationError) as error:
         raise HarnessError(f"{file}: cannot read the dependencies in `# /// script`: {error}") from None
     return Dependencies(block, tuple(packages))
 

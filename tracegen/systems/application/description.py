@@ -85,6 +85,11 @@ class Description:
     version: str = ""
 
     @property
+    def settings(self) -> dict[str, str]:
+        """The options and the clients' environment variables, either of which may have secrets."""
+        return self.declared.environment | self.declared.options
+
+    @property
     def name(self) -> str:
         return name_of(self.file)
 

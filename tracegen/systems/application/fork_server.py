@@ -126,7 +126,7 @@ class Session:
                 raise DescriptionBug(f"cannot run {command[0]!r}: {error.strerror}") from None
             out.seek(0)
             err.seek(0)
-            stdout, stderr = out.read().decode(errors="replace"), err.read().decode(errors="replace")
+            stdout, stderr = out.read().decode(errors="backslashreplace"), err.read().decode(errors="backslashreplace")
         sys.stderr.write(stdout + stderr)
         return status, stdout, stderr
 

@@ -62,4 +62,5 @@ async def run_application(
             pool = TrialPool(application, settings.jobs, running_target, Path(directory), context.recorder, results)
             return [Search(pool, settings, results, context.notify)]
 
-        return await run(store, scenario, run_paths, suite=Suite(workloads, [check]), notify=notify)
+        secrets = description.settings | target.secrets
+        return await run(store, scenario, run_paths, suite=Suite(workloads, [check]), notify=notify, secrets=secrets)

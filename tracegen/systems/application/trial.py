@@ -46,6 +46,8 @@ PREDECESSOR: Final = "predecessor"
 """The client that makes the earlier writes of a stage, unless the subject does."""
 CONTENDER: Final = "contender"
 """The client that tries to take a lock while the rival holds it."""
+WITNESS: Final = "witness"
+"""The client that reads a register after a definite error, before the next write hides what the failed one did."""
 RECOVER: Final = "recover"
 EXIT_S: Final = 5.0
 """The time for which a client's threads may run after its last call. After that, the client counts as killed."""
@@ -288,7 +290,7 @@ class _Execution:
         for name in self._clients:
             with suppress(FileNotFoundError), (self._directory / name / LOG_FILE).open("rb") as log:
                 log.seek(max(0, log.seek(0, io.SEEK_END) - OUTPUT_BYTES_MAX))
-                if output := log.read().decode(errors="replace").strip():
+                if output := log.read().decode(errors="backslashreplace").strip():
                     self.trial.outputs[name] = output
         self.trial.has_shared_files = any(shared_directory(self._directory / CREATOR).glob("*"))
         shutil.rmtree(self._directory, ignore_errors=True)
@@ -384,6 +386,11 @@ class _Execution:
         """Whether `recover` is due. A client that is cut off from the bucket can no more clean up than a dead one."""
         return self._description.has_recover and (self._has_dead_client or bool(self._injector.last_failed))
 
+    @property
+    def _has_state(self) -> bool:
+        """Whether a write has been acknowledged."""
+        return any(each.is_ok and each.call.function == self._model.write_function for each in self.trial.calls)
+
     async def _set_up(self) -> bool:
         record = await self._call(CREATOR, Call(SET_UP))
         await self._finish_clients()
@@ -409,6 +416,9 @@ class _Execution:
             if step == SET_UP and not (last and last.is_ok):
                 return
             if may_repeat and last and not last.is_ok and last.call not in self._model.rival_finish:
+                may_hide = last.reply.outcome == "failed" and self._declared.model == "register"
+                if may_hide and self._has_state and not self._needs_recovery:  # or the read might wait for a lock
+                    await self._call(WITNESS, Call(READ))
                 await self._take_step(client, step)
 
     async def _take_step(self, client: str, step: str) -> CallRecord | None:
@@ -435,8 +445,7 @@ class _Execution:
 
         Nothing is called until a write has been acknowledged, because the state may not exist before that.
         """
-        writes = (each for each in self.trial.calls if each.call.function == self._model.write_function)
-        if not (self._model.has_read and any(each.is_ok for each in writes)):
+        if not (self._model.has_read and self._has_state):
             return True
         calls = [Call(name) for name in (READ, *self._description.views)]
         self.trial.inspections.append(await self._call_twice(client, lambda: calls))

@@ -11,7 +11,7 @@ from checker.known import HIDES_OTHERS
 from checker.schedule_coverage import CoverageRow, ScheduleCoverage, Tally
 from checker.scope import Detail, counted
 from checker.verdict import Anomaly, Check, KnownAnomalies, Verdict, run_check
-from tracegen.core.errors import redacted
+from tracegen.core.redaction import redacted
 from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.checks import operations_of
 from tracegen.systems.application.description import Description
@@ -118,7 +118,7 @@ def _explained(finding: Finding, description: Description, command: Sequence[str
         trial.log,
         operations_of(trial, description.model),
         start_us=trial.stage_us or 0,
-        outputs={client: redacted(text, description.declared.options) for client, text in trial.outputs.items()},
+        outputs={client: redacted(text, description.settings) for client, text in trial.outputs.items()},
         promise=finding.check.promise,
         schedule=trial.schedule.in_words(),
         reproduced=finding.reproduced,

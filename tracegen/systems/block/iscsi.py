@@ -103,7 +103,7 @@ class IscsiDevice:
         library.iscsi_set_session_type(context, NORMAL_SESSION)
         library.iscsi_set_timeout(context, TIMEOUT_S)
         if library.iscsi_full_connect_sync(context, parts.netloc.rpartition("@")[2].encode(), self._lun):
-            raise DeviceError(library.iscsi_get_error(context).decode(errors="replace"))
+            raise DeviceError(library.iscsi_get_error(context).decode(errors="backslashreplace"))
         library.iscsi_set_noautoreconnect(context, 1)
         self._block_bytes, provisioning = struct.unpack_from(">8xI2xB", self._command(READ_CAPACITY_16, b"", 32))
         if provisioning & 0x80:

@@ -97,7 +97,9 @@ async def _handshake(reader: asyncio.StreamReader, writer: asyncio.StreamWriter,
         *_, kind, length = OPTION_REPLY.unpack(await reader.readexactly(OPTION_REPLY.size))
         payload = await reader.readexactly(length)
         if kind & ERROR:
-            raise DeviceError(f"the export is refused with error {kind - ERROR}: {payload.decode(errors='replace')}")
+            raise DeviceError(
+                f"the export is refused with error {kind - ERROR}: {payload.decode(errors='backslashreplace')}"
+            )
         if kind == INFO and not any(payload[:2]):
             flags = int.from_bytes(payload[10:12])
     return flags

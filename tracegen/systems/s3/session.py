@@ -51,6 +51,12 @@ class S3Target:
     urls_in_service: Callable[[], Sequence[str]] = tuple
     """A function that returns the URLs to use now, if nodes can leave and join. An empty result means `urls`."""
 
+    @property
+    def secrets(self) -> dict[str, str]:
+        """The secret parts of the credentials, as options for `tracegen.core.redaction`."""
+        keys = self.credentials and self.credentials.get_frozen_credentials()
+        return {"--keys secret": keys.secret_key, "--keys token": keys.token or ""} if keys else {}
+
     def signed(self, url: str, message: HttpRequest) -> HttpRequest:
         """Return a request for the store at `url` with its Host header, and with a signature if there are keys."""
         headers = {"host": urlsplit(url).netloc, **message.headers}

@@ -109,7 +109,7 @@ def test_a_partition_that_the_nodes_bypass_gives_no_verdict() -> None:
     assert reason.startswith("partition never took effect: no node has used these links")
 
 
-def test_a_node_that_crashes_is_reported_and_restarted() -> None:
+def test_a_node_that_the_plugins_own_fault_ends_is_noted_and_restarted() -> None:
     script = '"sh", "-c", "echo $$ > pid; exec \\"$@\\"", "sh",'
     Path("crash.toml").write_text(
         TOY_TOML.replace("command = [", f"command = [{script}")
@@ -140,7 +140,9 @@ def test_an_installed_package_offers_systems_by_entry_points(tmp_path: Path, mon
         ("a.py", "\nimport nothing_of_that_name", "(a.py:2)"),
         ("a.py", f"{IMPORTS}class A(System):\n def command(self, node): node.listen['x']", "KeyError: 'x' (a.py:4)"),
         ("a.py", f"{IMPORTS}class A(System): faults = ('kill')", "faults is 'kill'; use a list"),
-        ("a.toml", "nodes = [", "a.toml: Invalid value"),
+        ("a.py", f"{IMPORTS}class A(System): workload = ['set']", "sets `workload` but not `workloads`"),
+        ("a.toml", "running_at.n1 = '127.0.0.1:1'\nfaults = ['kill']", "none of its faults (kill) can be injected"),
+        ("a.toml", "nodes = [", "a.toml: is not TOML: Invalid value"),
         ("a.toml", "comand = []", "unknown field `comand`"),
         ("a.toml", "", "give a `command`"),
         ("a.toml", "nodes = ['../a']", "a node is called '../a'"),
@@ -166,3 +168,10 @@ def test_a_mistake_in_a_plugin_is_explained(file: str, content: str, message: st
 def test_the_manual_names_every_fault_workload_and_key() -> None:
     manual = (ROOT / "docs/verify/systems.md").read_text()
     assert [name for name in (*PRESETS, *GENERATORS, *Declaration.__struct_fields__) if f"`{name}`" not in manual] == []
+
+
+def test_a_run_is_without_faults_only_on_request() -> None:
+    Path("forgot.toml").write_text('name = "a"\ndescription = "b"\nsystem = "toy"\nrotation.for_s = 1.0')
+    for arguments, message in ((["forgot.toml"], "faults is missing"), (["--system=toy", "--faults="], "is empty")):
+        result = tracegen("run", *arguments)
+        assert result.exit_code == 2 and message in result.output, result.output

@@ -150,6 +150,33 @@ def test_the_time_for_which_a_client_sends_is_no_silence(http_server: str) -> No
     run_in_idle_time(main())
 
 
+@pytest.mark.parametrize(("waited", "status"), [(0.5, 200), (1.5, 408)])
+def test_a_stall_begins_when_the_node_waits_for_the_body_again(http_server: str, waited: float, status: int) -> None:
+    async def main() -> None:
+        streams, is_ready = list[BodyStream](), asyncio.Event()
+
+        async def read_after_other_work(request: Request) -> Response:
+            assert isinstance(request.body, BodyStream)
+            await request.body.read()
+            streams.append(request.body)
+            await is_ready.wait()
+            await request.body.read_all(UPLOAD_BYTES)
+            return Response(200, ())
+
+        operation, sent = Operation("slow", read_after_other_work), request_bytes("PUT", "/a", bytes(100_000))
+        async with serving(http_server, operation=operation) as rig, rig.client() as client:
+            client.send(sent[:1000])
+            await until(lambda: streams)
+            await later(rig, 2 * rig.frontend.limits.body_stall_s)
+            is_ready.set()
+            await until(lambda: streams[0].waited_for)
+            await later(rig, waited * rig.frontend.limits.body_stall_s)
+            client.send(sent[1000:])
+            assert (await client.reply()).status == status
+
+    run_in_idle_time(main())
+
+
 @pytest.mark.parametrize(("headers", "interims"), [(EXPECT, 2), ({}, 1)], ids=["expect", "plain"])
 def test_a_throttled_upload_is_not_read_ahead_nor_timed_out_and_gets_signs_of_life(
     http_server: str, headers: dict[str, str], interims: int

@@ -26,7 +26,7 @@ from impl.base.s3_errors import (
 )
 from impl.protocol.operations import Condition
 from impl.services.buckets.service import write_bucket
-from impl.services.rules.bucket import Bucket, Documents
+from impl.services.rules.bucket import NEW_DOCUMENTS, Bucket
 from impl.services.rules.object_lock import ObjectLockConfiguration
 
 _NAMESPACE: Final = "x-amz-bucket-namespace"
@@ -35,7 +35,7 @@ _ABSENT: Final = Condition("absent")
 
 
 async def create(call: S3Call) -> Response:
-    """Serve CreateBucket, which creates a bucket that the caller's account owns.
+    """Serve CreateBucket, which creates a bucket that the caller's account owns, and that blocks public access.
 
     If native API objects already exist under the name, only a root key can create the bucket, which adopts them.
 
@@ -59,7 +59,8 @@ async def create(call: S3Call) -> Response:
     owner = call.verified.identity.owner
     now_ms = call.buckets.clock.now_ms()
     creation_id = f"{now_ms:x}-{call.request.request_id}"
-    documents = Documents(tags=check_tags(configuration.tags, BUCKET_TAGS_MAX), object_lock=_object_lock(call))
+    tags = check_tags(configuration.tags, BUCKET_TAGS_MAX)
+    documents = msgspec.structs.replace(NEW_DOCUMENTS, tags=tags, object_lock=_object_lock(call))
     bucket = Bucket(name, now_ms, owner, call.buckets.region, documents=documents, creation_id=creation_id)
     bucket = acls.of_new_bucket(call.headers, bucket)
     if documents.object_lock is not None:

@@ -23,7 +23,15 @@ from impl.api.s3.wire.requests import Delete, DeleteTarget
 from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
 from impl.base.errors import AmberioError
 from impl.base.model import Head
-from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
+from impl.base.request_audit import note_refused
+from impl.base.s3_errors import (
+    AccessDenied,
+    InvalidArgument,
+    NoSuchKey,
+    NotImplementedByS3,
+    OperationAborted,
+    PreconditionFailed,
+)
 from impl.node.interface import Written
 from impl.protocol.change import recorded
 from impl.protocol.operations import NO_CONDITION, Condition
@@ -52,13 +60,18 @@ async def one(call: S3Call) -> Response:
 
 
 async def many(call: S3Call) -> Response:
-    """Serve DeleteObjects. Each key is authorised and deleted separately, and has its own outcome in the response."""
+    """Serve DeleteObjects. Each key is authorised and deleted separately, and has its own outcome in the response.
+
+    Equal entries are executed once, and share their outcome. Otherwise their writes would push each other's ids out of
+    the key's head, and the batch would take itself for a late attempt (impl/protocol/write_ids.py).
+    """
     batch = await call.read(Delete)
     await call.recheck_bucket()
     slots = asyncio.Semaphore(CONCURRENCY)
     of_key = defaultdict[str, asyncio.Lock](asyncio.Lock)  # or a batch could overflow a path's queue by itself
     batch_id = call.write_id(batch.objects)
-    refusals = [await refusal_of(call, target) for target in batch.objects]
+    targets = list(dict.fromkeys(batch.objects))
+    refusals = [await refusal_of(call, target) for target in targets]
 
     async def delete(place: int, target: DeleteTarget, refusal: NotDeleted | None) -> DeletedEntry | NotDeleted:
         if refusal is not None:
@@ -67,14 +80,22 @@ async def many(call: S3Call) -> Response:
         write_id = None if batch_id is None else f"{batch_id} {place}"
         async with of_key[target.key], slots:
             try:
+                await call.buckets.guard.require_same(call.found)  # A long batch may outlast its bucket.
                 return await _delete_member(call, target, write_id)
             except Exception as error:  # the others have their own outcomes, and may be deleted already
                 return not_deleted(target, error)
 
-    members = enumerate(zip(batch.objects, refusals, strict=True))
-    results = await asyncio.gather(*(delete(place, *member) for place, member in members))
+    members = enumerate(zip(targets, refusals, strict=True))
+    outcomes = await asyncio.gather(*(delete(place, *member) for place, member in members))
+    outcome_of = dict(zip(targets, outcomes, strict=True))
+    results = [outcome_of[target] for target in batch.objects]
     deleted = [result for result in results if isinstance(result, DeletedEntry) and not batch.quiet]
-    failed = [result for result in results if isinstance(result, NotDeleted)]
+    return batch_response(deleted, [result for result in results if isinstance(result, NotDeleted)])
+
+
+def batch_response(deleted: list[DeletedEntry], failed: list[NotDeleted]) -> Response:
+    """Return the response to a DeleteObjects, and report the keys to which access was denied to the audit log."""
+    note_refused([entry.key for entry in failed if entry.code == AccessDenied.code])
     return xml_response(DeleteResult(deleted, failed))
 
 

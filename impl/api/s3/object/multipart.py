@@ -30,6 +30,7 @@ from impl.api.s3.wire.responses import (
     PartEntry,
 )
 from impl.base.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, Stored, attribute, part_sizes
+from impl.base.requester import note_copy_target
 from impl.base.s3_errors import (
     EntityTooLarge,
     EntityTooSmall,
@@ -43,7 +44,7 @@ from impl.base.s3_errors import (
 )
 from impl.base.summary import CHECKSUM_TYPE
 from impl.config.tiers import UPLOAD_ID_END
-from impl.node.interface import WriteResult
+from impl.node.interface import WriteResult, Written
 from impl.node.versions.reading import version_of
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.services.objects.uploads import (
@@ -59,6 +60,8 @@ from impl.services.rules.replication import Stamp
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
 _OWNER: Final = "upload-owner"
 _STAMP: Final = "upload-replica-of"
+_COPIED: Final = (":copied", "true")
+"""The attribute of a part that was copied from another object."""
 _UPLOAD_ONLY: Final = (_OWNER, _STAMP, policy_parameters.UPLOAD_ATTRIBUTE)
 """The attributes of an upload that its object does not get."""
 _CHECKSUM_FOLLOWS: Final = " checksum "
@@ -134,39 +137,47 @@ async def upload_part(call: S3Call) -> Response:
 
 
 async def copy_part(call: S3Call) -> Response:
-    """Serve UploadPartCopy, which stores an existing object, or a byte range of it, as a part of an upload."""
+    """Serve UploadPartCopy, which stores an existing object, or a byte range of it, as a part of an upload.
+
+    Raises:
+        InvalidRequest: The source is encrypted, and the upload is not.
+    """
     number = _part_number(call)
     upload = await _upload(call)
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
     _, source = await objects.source_of(call)
+    if source.key is not None and call.data_key is None:
+        raise InvalidRequest(
+            "The source is encrypted, but the upload is not, so the part would be stored in clear. Begin the upload "
+            "with x-amz-server-side-encryption (--sse), or give the bucket a default encryption."
+        )
     body = objects.reading(source, copied_span(call, source.head), kind.algorithm)
-    stored, modified_ms = await _store(call, number, body)
+    stored, modified_ms = await _store(call, number, body, () if source.path == call.path else (_COPIED,))
     copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
     return xml_response(copied, encryption_headers(call, call.data_key) + versions.headers_of_source(source.head))
 
 
-async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, int]:
+async def _store(call: S3Call, number: int, body: CheckedBody, attributes: Attributes = ()) -> tuple[Stored, int]:
     """Store and record a part. Return the stored body, and the time in milliseconds that ListParts will show."""
     path = part_path(call.arguments["uploadId"], number)
     await call.buckets.quotas.reserve(call.found, path, body.size_bytes or 0)
     store_here = partial(call.node.store, call.path, inline_bytes_max=0)
     stored = await call.buckets.encryption.store(store_here, body, call.data_key, number)
     stored = msgspec.structs.replace(stored, etag=object_keys.etag_of(call, body.md5))
-    return stored, await _record(call, number, stored, upload_checksums.of_part(body.checksums))
+    return stored, await _record(call, number, stored, (*upload_checksums.of_part(body.checksums), *attributes))
 
 
 async def _record(call: S3Call, number: int, stored: Stored, attributes: Attributes) -> int:
     """Write the register of a part, and return its time."""
     path = part_path(call.arguments["uploadId"], number)
-    await call.buckets.quotas.reserve(call.found, path, stored.size_bytes)  # the part that it replaces may have shrunk
-    written = await call.node.write(
-        path,
-        stored,
-        condition=NO_CONDITION,
-        write_id=None,
-        content_type="",
-        attributes=(*attributes, (BODY_SLOT, str(call.node.locate(call.path)[0]))),
-    )
+    attributes = (*attributes, (BODY_SLOT, str(call.node.locate(call.path)[0])))
+
+    async def commit(condition: Condition) -> Written:
+        return await call.node.write(
+            path, stored, condition=condition, write_id=None, content_type="", attributes=attributes
+        )
+
+    written = await call.buckets.quotas.commit(call.found, path, stored.size_bytes, NO_CONDITION, commit)
     try:
         await _upload(call)
     except NoSuchUpload:  # it ended while the body arrived, and may have missed this part
@@ -236,21 +247,29 @@ async def complete(call: S3Call) -> Response:
     etag = checksums.multipart_etag([bytes.fromhex(head.etag or "") for head in parts])
     checksum = upload_checksums.whole(call.headers, upload_checksums.kind_of(upload), listed, parts)
     write_id = _with_checksum(write_id, checksum)
-    # its parts count already
-    await call.buckets.quotas.reserve(call.found, call.path, 0, lambda earlier: earlier.write_id == write_id)
     stored = Stored(None, tuple(ref for part in parts for ref in part.parts), sum(sizes), etag)
     kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
     kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
     kept = await object_keys.completed(call, kept, zip((part.number for part in listed), sizes, strict=True))
     kept = lock_headers.completed(kept)
-    written = await call.writer.write(
-        call.path,
-        stored,
-        condition=condition,
-        write_id=write_id,
-        content_type=upload.content_type,
-        attributes=(*kept, *metadata.of_part_sizes(sizes), *metadata.of_checksum(checksum)),
-        versioned=call.found.is_versioned,
+    if any(_COPIED in part.attributes for part in parts):
+        note_copy_target(call.path)
+
+    async def commit(condition: Condition) -> Written:
+        await call.buckets.guard.require_same(call.found)
+        return await call.writer.write(
+            call.path,
+            stored,
+            condition=condition,
+            write_id=write_id,
+            content_type=upload.content_type,
+            attributes=(*kept, *metadata.of_part_sizes(sizes), *metadata.of_checksum(checksum)),
+            versioned=call.found.is_versioned,
+        )
+
+    # The size is 0 because the parts count already.
+    written = await call.buckets.quotas.commit(
+        call.found, call.path, 0, condition, commit, lambda earlier: earlier.write_id == write_id
     )
     refuse(call.key, condition, written)
     await call.buckets.guard.revalidate(call.found, call.path, written, call.request.request_id)

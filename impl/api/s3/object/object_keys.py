@@ -13,28 +13,33 @@ from impl.api.s3.wire import sse
 from impl.base.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
 from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidRequest
 from impl.base.summary import CHECKSUM_START
-from impl.services.encryption.envelope import DataKey, envelope_of
+from impl.services.encryption.envelope import DataKey, Method, envelope_of
 from impl.services.encryption.service import WHOLE, default_of
+from impl.services.encryption.streams import Content
 from impl.services.rules.bucket import EncryptionRule
 
 
-async def for_write(call: S3Call) -> S3Call:
-    """Return the call with a new `data_key` if its headers or its bucket's default ask for encryption.
+async def for_write(call: S3Call, source: Content | None = None) -> S3Call:
+    """Return the call with a new `data_key` if the object that it writes is to be encrypted, and otherwise unchanged.
 
-    Otherwise the call is returned unchanged.
+    The request's headers choose the encryption, or else the bucket's default, or else the `source` of a copy. A copy
+    of an SSE-C object then gets SSE-S3, as in S3, because the client has given no key for it.
 
     Raises:
         InvalidArgument: The encryption headers are invalid.
         AccessDenied: The request uses SSE-C, and the bucket blocks that.
     """
     rule = call.found.documents.encryption
-    if rule is None and call.headers.keys().isdisjoint(sse.OF_WRITES):
+    inherited = source.key.envelope.method if source is not None and source.key is not None else None
+    if rule is None and inherited is None and call.headers.keys().isdisjoint(sse.OF_WRITES):
         return call
-    if (method := sse.method(call.headers, default_of(call.found))) is None:
+    if inherited is not None and inherited.mode == "customer":
+        inherited = Method("AES256")
+    if (method := sse.method(call.headers, default_of(call.found)) or inherited) is None:
         return call
     if method.mode == "customer" and "SSE-C" in (rule or EncryptionRule()).blocked:
         raise AccessDenied("This bucket has blocked upload requests that specify SSE-C.")
-    key = await call.buckets.encryption.new_key(call.path, method, given_key(call, sse.CUSTOMER))
+    key = await call.buckets.encryption.new_key(call.path, method, given_key(call, sse.CUSTOMER), call.found)
     return replace(call, data_key=key)
 
 
@@ -74,7 +79,10 @@ async def of(call: S3Call, head: Head, *, source_path: str = "") -> DataKey | No
     envelope, customer_key = envelope_of(head.attributes), given_key(call, names)
     if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
-    return None if envelope is None else await call.buckets.encryption.open(path, envelope, customer_key)
+    if envelope is None:
+        return None
+    bucket = call.source.bucket if source_path and call.source is not None else call.found
+    return await call.buckets.encryption.open(path, envelope, customer_key, bucket)
 
 
 def etag_of(call: S3Call, md5: str) -> str:

@@ -22,7 +22,7 @@ from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
 from impl.base.errors import ObjectArchived
 from impl.base.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
-from impl.base.requester import note_copy_source
+from impl.base.requester import note_copy_source, note_copy_target
 from impl.base.s3_errors import (
     InvalidArgument,
     InvalidPartNumber,
@@ -117,18 +117,21 @@ async def write(
     if call.data_key is not None:
         write_id = covering_encryption(call, write_id)
         stored, attributes = await object_keys.enveloped(call, call.data_key, stored, attributes)
-    await call.buckets.quotas.reserve(
-        call.found, call.path, stored.size_bytes, lambda earlier: earlier.write_id == write_id
-    )
-    await call.recheck_bucket()
-    written = await call.writer.write(
-        call.path,
-        stored,
-        condition=condition,
-        write_id=write_id,
-        content_type=content_type,
-        attributes=attributes,
-        versioned=call.found.is_versioned,
+
+    async def commit(condition: Condition) -> Written:
+        await call.buckets.guard.require_same(call.found)
+        return await call.writer.write(
+            call.path,
+            stored,
+            condition=condition,
+            write_id=write_id,
+            content_type=content_type,
+            attributes=attributes,
+            versioned=call.found.is_versioned,
+        )
+
+    written = await call.buckets.quotas.commit(
+        call.found, call.path, stored.size_bytes, condition, commit, lambda earlier: earlier.write_id == write_id
     )
     refuse(call.key, condition, written)
     await call.buckets.guard.revalidate(call.found, call.path, written, call.request.request_id)
@@ -292,7 +295,7 @@ async def copy(call: S3Call) -> Response:
     directive = _directive(call)
     condition = write_condition(call)
     source, content = await source_of(call)
-    head, call = content.head, await object_keys.for_write(call)
+    head, call = content.head, await object_keys.for_write(call, content)
     is_itself = content.path == call.path and source.version_id is None
     is_plain = content.key is None and call.data_key is None
     if is_itself and is_plain and directive == "COPY" and not call.headers.keys() & _NOT_COPIED:
@@ -307,6 +310,8 @@ async def copy(call: S3Call) -> Response:
     content_type, attributes = metadata_of_copy(call, source, head)
     stored, checksum = await _stored_copy(call, content)
     attributes = (*attributes, *metadata.of_checksum(checksum))
+    if not is_itself:
+        note_copy_target(call.path)
     # recognise a retry by the request, not by its result: the source may have changed between two attempts
     requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
     write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)

@@ -1,7 +1,7 @@
 """POST Object: an upload from a browser form. `wire/forms.py` reads the form and checks its policy."""
 
 from typing import Final
-from urllib.parse import quote, urlsplit, urlunsplit
+from urllib.parse import quote, urlunsplit
 
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
@@ -11,6 +11,7 @@ from impl.api.s3.object.object_keys import encryption_headers
 from impl.api.s3.wire import metadata
 from impl.api.s3.wire.checksums import Algorithm, algorithm_named
 from impl.api.s3.wire.responses import PostResponse
+from impl.base.text_limits import split_url
 from impl.protocol.operations import NO_CONDITION
 from impl.services.objects.versions import id_of
 
@@ -64,7 +65,7 @@ def _path(call: S3Call) -> str:
 def _redirect(call: S3Call, url: str, etag: str) -> str:
     """Return `url` with the bucket, key and etag added to its query, or "" for an invalid URL, which S3 ignores."""
     try:
-        parts = urlsplit(url)
+        parts = split_url(url)
     except ValueError:
         return ""
     if parts.scheme not in ("http", "https") or not parts.netloc or not (url.isascii() and url.isprintable()):

@@ -7,8 +7,8 @@ from xml.etree.ElementTree import Element
 from impl.api.http.exchange import Response
 from impl.api.s3 import cached
 from impl.api.s3.cached import shared_bucket
-from impl.api.s3.call import S3Call, xml_response
-from impl.api.s3.object.deletes import not_deleted, refusal_of
+from impl.api.s3.call import S3Call
+from impl.api.s3.object.deletes import batch_response, not_deleted, refusal_of
 from impl.api.s3.shared.forwarding import headers_of, query_of, require_checked, response_headers
 from impl.api.s3.wire import lock_headers, xml
 from impl.api.s3.wire.requests import Delete, DeleteTarget
@@ -47,7 +47,7 @@ async def many(call: S3Call) -> Response:
     refusals = [await refusal_of(call, target) or _unsupported(call, target) for target in batch.objects]
     allowed = [target for target, refusal in zip(batch.objects, refusals, strict=True) if refusal is None]
     result = await _delete(call, allowed) if allowed else DeleteResult([], [])
-    return xml_response(DeleteResult([] if batch.quiet else result.deleted, [*filter(None, refusals), *result.error]))
+    return batch_response([] if batch.quiet else result.deleted, [*filter(None, refusals), *result.error])
 
 
 async def _delete(call: S3Call, targets: Sequence[DeleteTarget]) -> DeleteResult:
@@ -95,7 +95,7 @@ def _result_in(prefix: str, key_count: int, document: bytes) -> DeleteResult:
 def _unsupported(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
     origin = shared_bucket(call).origin
     try:
-        cached.check_key(origin, target.key)
+        cached.check_key(origin, target.key, is_write=True)
         cached.check_id("VersionId", target.version_id)
         if target.etag is not None:
             require_checked(origin, "DeleteObjects If-Match")

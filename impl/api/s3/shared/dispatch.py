@@ -35,18 +35,19 @@ async def serve(operation: str, call: S3Call) -> Response:
     """Check and serve an authorised call on a shared bucket. `operation` must be a key of HANDLERS.
 
     Raises:
-        InvalidArgument: The origin could misinterpret the object's key.
+        InvalidArgument: The object's key is reserved, or the origin could misinterpret it.
         AccessDenied: The call is a write, and the origin is attached read-only.
         AccessControlListNotSupported: A write asks for an ACL that grants access to others.
         NotImplementedByS3: A write has a condition that the origin might ignore.
     """
     origin = call.found.origin
     assert origin is not None
+    is_write = call.request.method not in ("GET", "HEAD") and operation != "SelectObjectContent"
     if call.target.key is not None:
-        cached.check_key(origin, call.key)
+        cached.check_key(origin, call.key, is_write=is_write and operation != "RestoreObject")
     for names in (sse.CUSTOMER, sse.SOURCE):
         object_keys.given_key(call, names)
-    if call.request.method not in ("GET", "HEAD") and operation != "SelectObjectContent":
+    if is_write:
         if origin.is_read_only:
             raise AccessDenied("Access Denied: this bucket is attached to its origin read-only.")
         if not call.headers.keys().isdisjoint(acls.HEADERS) and call.headers.get("x-amz-acl") not in _OWNERS_ONLY:

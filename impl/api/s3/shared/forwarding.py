@@ -88,11 +88,14 @@ def as_text(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
     """Convert header values from one character per byte to the text that the origin's transport sends as UTF-8.
 
     Raises:
-        InvalidArgument: A header asks the origin to unpack an archive, which could write other keys.
+        InvalidArgument: A header is not UTF-8, or asks the origin to unpack an archive, which could write other keys.
     """
-    sent = {
-        name: metadata.http_value(name, value).encode("latin-1").decode(errors="replace") for name, value in headers
-    }
+    sent = {}
+    for name, value in headers:
+        try:
+            sent[name] = metadata.http_value(name, value).encode("latin-1").decode()
+        except UnicodeError:
+            raise InvalidArgument(f"The header {name} is not valid UTF-8.", ArgumentName=name) from None
     if UNPACKING in sent:
         raise InvalidArgument(f"With {UNPACKING}, the origin could write other keys; upload the files one by one.")
     return sent

@@ -23,6 +23,7 @@ from impl.api.s3.wire.requests import CompleteMultipartUpload
 from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
 from impl.base.errors import AmberioError, NegativeResponse, OriginUnusable
 from impl.base.model import Head
+from impl.base.s3_errors import InvalidRequest
 from impl.base.summary import CHECKSUM_START
 from impl.origin.client.requests import OriginRequest, text_of
 from impl.origin.client.responses import OriginResponse
@@ -32,6 +33,7 @@ from impl.origin.pages.written import WrittenBody
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.validation import CONTENT_TYPE_DEFAULT
 from impl.protocol.lineage import is_md5
+from impl.services.encryption.streams import Content
 from impl.services.objects.spool import spooled
 
 _SOURCE: Final = "x-amz-copy-source"
@@ -98,7 +100,7 @@ async def copy(call: S3Call) -> Response:
         headers |= {_SOURCE: _named(*source)} | await _permitted_tags(call, *source)
         copied = Key(source[0].name, source[0].origin.id, source[1].key)
         return await passed_on(call, await shared.change(OriginRequest("PUT", call.key, {}, headers), copied))
-    named, content = await objects.source_of(call)
+    named, content = await _source_to_upload(call)
     content_type, attributes = objects.metadata_of_copy(call, named, content.head)
     headers = {name: value for name, value in _without_source(headers).items() if not name.startswith(cached.COPIED)}
     headers |= as_text(pair for pair in attributes if pair[0].startswith((*cached.COPIED, "x-amz-tagging")))
@@ -120,13 +122,29 @@ async def copy_part(call: S3Call) -> Response:
     if (source := _source_at_origin(call)) is not None:
         request = OriginRequest("PUT", call.key, query_of(call), headers_of(call) | {_SOURCE: _named(*source)})
         return await passed_on(call, (await shared_bucket(call).call(request))[0])
-    _, content = await objects.source_of(call)
+    _, content = await _source_to_upload(call)
     body = objects.reading(content, multipart.copied_span(call, content.head), await _algorithm_of_upload(call))
     response = await _put_part(call, _without_source(headers_of(call)), body)
     return xml_response(
         CopyPartResult(call.buckets.clock.now_ms(), response.etag, _checksum_in(response)),
         _headers_of_copy(call, response, content.head),
     )
+
+
+async def _source_to_upload(call: S3Call) -> tuple[CopySource, Content]:
+    """Return the name and content of a copy's source, which this node is to upload to the origin.
+
+    Raises:
+        InvalidRequest: The source is encrypted, and the copy does not use SSE-C. The cache would hold it in clear,
+            even if the origin encrypted it.
+    """
+    named, content = await objects.source_of(call)
+    if content.key is not None and call.headers.keys().isdisjoint(sse.CUSTOMER):
+        raise InvalidRequest(
+            "The source is encrypted, but a shared bucket would cache the copy in clear. Copy it with SSE-C, which is "
+            "never cached, or to a bucket that is not shared."
+        )
+    return named, content
 
 
 async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
@@ -145,18 +163,21 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
 
 async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
     request = OriginRequest("PUT", call.key, query_of(call), headers)
-    with _collector(call, body.size_bytes or 0, request.query["uploadId"]) as written:
+    number = int(request.query["partNumber"])
+    with _collector(call, body.size_bytes or 0, request.query["uploadId"], number) as written:
         response, _ = await shared_bucket(call).call(await OutgoingBody(body, written).attached_to(request))
         if written is not None:
-            await written.confirm_part(int(request.query["partNumber"]), response.etag)
+            await written.confirm_part(number, response.etag)
     return response
 
 
-def _collector(call: S3Call, size_bytes: int, upload_id: str = "") -> AbstractContextManager[WrittenBody | None]:
+def _collector(
+    call: S3Call, size_bytes: int, upload_id: str = "", number: int = 1
+) -> AbstractContextManager[WrittenBody | None]:
     """Return a context with the collector that caches a body, or with None for SSE-C, which is never cached."""
     if not call.headers.keys().isdisjoint(sse.CUSTOMER):
         return nullcontext()
-    return closing(call.backend.cache.written.begin(_key_of(call), size_bytes, upload_id))
+    return closing(call.backend.cache.written.begin(_key_of(call), size_bytes, upload_id, number))
 
 
 async def _confirmed_parts(call: S3Call, document: bytes, etag: str) -> list[tuple[int, str]]:

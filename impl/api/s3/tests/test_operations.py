@@ -243,6 +243,7 @@ def test_a_write_with_an_unsupported_condition_is_refused_and_changes_nothing(na
 
 def test_headers_that_a_presigned_url_has_in_its_query_count() -> None:
     async def steps(rig: S3Rig) -> None:
+        await rig.request("DELETE", BUCKET, "publicAccessBlock")
         query = "X-Amz-Meta-Colour=gr%C3%BCn&x-amz-acl=public-read&x-amz-checksum-crc32=AAAAAA%3D%3D&x-id=PutObject"
         assert (await rig.request("PUT", f"{BUCKET}/k", query, b"body")).status == 200
         kept = dict(rig.node.heads["the-bucket/k"].attributes)

@@ -5,7 +5,7 @@ import json
 import random
 import re
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from unittest.mock import Mock
 
@@ -37,10 +37,12 @@ TAGS = "<Tagging><TagSet><Tag><Key>n</Key><Value>{}</Value></Tag></TagSet></Tagg
 
 
 class Sites:
-    """A source cluster (`near`), a destination (`far`), and a delivery client that records requests in `sent`."""
+    """A source cluster (`near`), a destination (`far`), and a delivery client that records changes in `sent`."""
 
-    def __init__(self) -> None:
-        self.near, self.far = S3Rig(rules=RuleSettings(targets=(TargetSettings("far", "s3", ("*",)),))), S3Rig()
+    def __init__(self, *, allow_unordered: bool = False) -> None:
+        target = TargetSettings("far", "s3", ("*",), allow_unordered=allow_unordered)
+        self.near, self.far = S3Rig(rules=RuleSettings(targets=(target,))), S3Rig()
+        self.is_amberio = True
         self.sent: list[tuple[str, str, str, bytes, Mapping[str, str]]] = []
         self.loses_reply = False
 
@@ -67,8 +69,11 @@ class Sites:
         self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
     ) -> Reply:
         path, _, query = url.partition("?")
-        self.sent.append((method, path, query, b"".join([bytes(piece) async for piece in body.pieces()]), headers))
-        reply = await self.far.request(*self.sent[-1])
+        if not self.is_amberio:
+            headers = {name: value for name, value in headers.items() if not name.startswith("x-amberio-")}
+        request = method, path, query, b"".join([bytes(piece) async for piece in body.pieces()]), headers
+        self.sent += [request] * ("uploadId=0&" not in query)
+        reply = await self.far.request(*request)
         if self.loses_reply and reply.status < 300:
             self.loses_reply = False
             raise TargetUnavailable()
@@ -204,6 +209,10 @@ class InterruptedSites(Sites):
     is_repaired = False
     abort_status = 0
 
+    def __init__(self) -> None:
+        super().__init__(allow_unordered=True)
+        self.is_amberio = False
+
     async def interrupt(self) -> None:
         """Write an object in parts, and let two attempts to replicate it fail."""
         await self.open()
@@ -225,8 +234,7 @@ class InterruptedSites(Sites):
             return Reply(self.abort_status, {}, b"")
         if not (self.is_repaired or url.endswith("?uploads=")):
             raise TargetUnavailable()
-        standard = {name: value for name, value in headers.items() if not name.startswith("x-amberio-")}
-        return await super().request(target, method, url, standard, body)
+        return await super().request(target, method, url, headers, body)
 
 
 @pytest.mark.parametrize("deleted", ["nothing", "version", "rule"])
@@ -318,3 +326,17 @@ def test_no_request_is_signed_for_a_key_that_could_leave_its_bucket(key: str) ->
     path = f"{BUCKET[1:]}/{key}"
     asyncio.run(check())
     assert OriginTier(Origin("o", Location("b")), "", Mock(), Mock(), Mock()).can_hold(path) == ("." not in key)
+
+
+@pytest.mark.parametrize("allow_unordered", [False, True])
+def test_a_store_that_ignores_the_order_of_changes_gets_none_without_consent(allow_unordered: bool) -> None:
+    async def check() -> None:
+        await (sites := Sites(allow_unordered=allow_unordered)).open()
+        sites.is_amberio = False
+        await sites.near.request("PUT", f"/{PATH}")
+        with nullcontext() if allow_unordered else pytest.raises(TargetUnavailable, match="allow_unordered: true"):
+            await sites.deliver()
+        expected = ("COMPLETED", 1) if allow_unordered else ("PENDING", 0)
+        assert (await sites.status(), len(await listed(sites.far))) == expected
+
+    asyncio.run(check())

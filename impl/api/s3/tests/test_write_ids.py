@@ -34,7 +34,7 @@ PUTS = (
     Call("PUT", query="tagging", body=TAGS % 1),
     Call("PUT", query="tagging", body=TAGS % 2),
     Call("DELETE", query="tagging"),
-    Call("PUT", query="acl", headers=(("x-amz-acl", "public-read"),)),
+    Call("PUT", query="acl", headers=(("x-amz-grant-read", f'id="{64 * "0"}"'),)),
     Call("DELETE"),
 )
 ON_THE_BUCKET = tuple(

@@ -25,6 +25,7 @@ from impl.base.s3_errors import (
     AccessControlListNotSupported,
     AccessDenied,
     InvalidArgument,
+    InvalidBucketAclWithBlockPublicAccessError,
     InvalidBucketAclWithObjectOwnership,
     InvalidRequest,
     MalformedACLError,
@@ -48,12 +49,15 @@ _CANONICAL_ID: Final = re.compile("[0-9a-f]{64}")
 def of_new_bucket(headers: Mapping[str, str], bucket: Bucket) -> Bucket:
     """Return the bucket with the ACL and the ownership controls that the headers of CreateBucket ask for.
 
-    Invalid or contradictory headers raise an S3 error with status 400.
+    Invalid or contradictory headers raise an S3 error with status 400. So does a public ACL, which new buckets block.
     """
     ownership = headers.get(OWNERSHIP, "")
     if ownership not in get_args(Ownership):
         raise InvalidArgument(f"Invalid {OWNERSHIP} header: {ownership[:80]}", ArgumentName=OWNERSHIP)
-    return with_ownership(msgspec.structs.replace(bucket, acl=_in_headers(headers, bucket, "")), ownership)
+    bucket = with_ownership(msgspec.structs.replace(bucket, acl=_in_headers(headers, bucket, "")), ownership)
+    if bucket.acl.is_public:
+        raise InvalidBucketAclWithBlockPublicAccessError()
+    return bucket
 
 
 def with_ownership(bucket: Bucket, ownership: str) -> Bucket:

@@ -42,7 +42,10 @@ def target(path: str) -> S3Resource:
 
 def tag_keys(query: str) -> tuple[str, ...]:
     """Return the tag names in the query of an UntagResource. Raise InvalidArgument unless there are 1 to 50."""
-    keys = parse_qs(query).get("tagKeys", [])
+    try:
+        keys = parse_qs(query, errors="strict").get("tagKeys", [])
+    except UnicodeDecodeError:
+        raise InvalidArgument("The query is not valid UTF-8", ArgumentName="tagKeys") from None
     if not 1 <= len(keys) <= BUCKET_TAGS_MAX:
         raise InvalidArgument(f"There are {len(keys)} tagKeys; give 1 to {BUCKET_TAGS_MAX}", ArgumentName="tagKeys")
     return tuple(keys)

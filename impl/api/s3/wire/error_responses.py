@@ -42,6 +42,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.ReplacedMeanwhile: ErrorCode("ServiceUnavailable", 503),
     node.OutcomeUnknown: ErrorCode("ServiceUnavailable", 503),
     node.NotShipped: ErrorCode("NotShipped", 424),
+    node.NotSaved: ErrorCode("NotSaved", 424),
     node.OriginReadOnly: ErrorCode("AccessDenied", 403),
     node.ForeignObject: ErrorCode("ForeignObject", 409),
     node.PeerError: ErrorCode("ServiceUnavailable", 503),

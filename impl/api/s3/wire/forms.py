@@ -9,7 +9,6 @@ are turned into the headers of an equivalent PUT.
 """
 
 import base64
-import binascii
 import logging
 import re
 from collections.abc import Mapping, Sequence
@@ -45,6 +44,7 @@ from impl.base.s3_errors import (
     S3Error,
     UserKeyMustBeSpecified,
 )
+from impl.base.text import parse_json
 from impl.node.interface import BodySource
 
 FIELDS_BYTES_MAX: Final = 20 * 1024
@@ -251,6 +251,8 @@ class FormReader:
         key = self._fields.get("key")
         if not key:
             raise UserKeyMustBeSpecified("a form must have the field key before the file")
+        if key.count(_FILE_NAME) * len(file_name) > FIELDS_BYTES_MAX:
+            raise MaxPostPreDataLengthExceeded(f"with the file's name, the key has more than {FIELDS_BYTES_MAX} bytes")
         fields = {**self._fields, "key": key.replace(_FILE_NAME, file_name)}
         return Form(fields, file_name, self._headers.get(b"content-type", b"").decode("latin-1"))
 
@@ -392,9 +394,9 @@ def _claim(fields: Mapping[str, str]) -> SignedCredentials:
 def read_policy(encoded: str) -> FormPolicy:
     """Parse the policy field of a form, which is JSON in base64. Raise InvalidPolicyDocument if it is malformed."""
     try:
-        document = msgspec.json.decode(base64.b64decode("".join(encoded.split()), validate=True))
-    except (binascii.Error, msgspec.DecodeError, ValueError, RecursionError):
-        raise InvalidPolicyDocument("Invalid Policy: Invalid JSON, or not base64") from None
+        document = parse_json(base64.b64decode("".join(encoded.split()), validate=True).decode())
+    except ValueError as error:
+        raise InvalidPolicyDocument(f"Invalid Policy: Invalid JSON, or not base64: {error}") from None
     if not isinstance(document, dict):
         raise InvalidPolicyDocument("Invalid Policy: the document must be an object")
     expiration, items = document.get("expiration"), document.get("conditions")
@@ -449,7 +451,7 @@ def check_policy(policy: FormPolicy, fields: Mapping[str, str], bucket: str, now
     if now_s > policy.expires_s:
         raise AccessDenied("Invalid according to Policy: Policy expired.")
     values = {**fields, "bucket": bucket}
-    for condition in policy.conditions:
+    for condition in dict.fromkeys(policy.conditions):  # A repeated condition would multiply the work.
         if not condition.holds(values.get(condition.field, "")):
             raise AccessDenied(f"Invalid according to Policy: Policy Condition failed: {condition}"[:1000])
     covered = _UNCONDITIONED | {condition.field for condition in policy.conditions}

@@ -20,6 +20,7 @@ from msgspec import inspect
 
 from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of, url_encoded, xml_text
 from impl.base.s3_errors import MalformedXML, MaxMessageLengthExceeded, NotImplementedByS3, S3Error
+from impl.base.text_limits import TEXT_CHARS_MAX
 from impl.base.untrusted_xml import parse_xml
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
@@ -63,6 +64,8 @@ class _Field(NamedTuple):
     """An optional function that writes the whole element, for example because its name depends on the value."""
     is_key: bool = False
     """Whether the value is percent-encoded in a document that has an EncodingType."""
+    chars_max: int = TEXT_CHARS_MAX
+    """The maximum length of the element's text in a document that is read."""
 
 
 def read(body: bytes, kind: type[T], refused: Mapping[str, str] | None = None) -> T:
@@ -72,7 +75,8 @@ def read(body: bytes, kind: type[T], refused: Mapping[str, str] | None = None) -
     `__post_init__` are passed on.
 
     Raises:
-        MalformedXML: The document is invalid or has an unknown element. The struct's `Root` may name another error.
+        MalformedXML: The document is invalid, or has an unknown element or too long a text. The struct's `Root` may
+            name another error.
         MaxMessageLengthExceeded: The document is too large.
         NotImplementedByS3: The document has a refused element.
     """
@@ -203,6 +207,8 @@ def _read_value(field: _Field, child: Element) -> object:
         return _read_fields(child, _fields(field.struct))
     if len(child):
         raise ValueError(f"{field.name} has elements in it; text was expected")
+    if len(child.text or "") > field.chars_max:
+        raise ValueError(f"{field.name} has more than {field.chars_max} characters")
     try:
         return field.read(child.text or "")
     except ValueError as error:

@@ -3,7 +3,6 @@
 A metadata file is always written to the bucket before a commit makes a catalog entry refer to it.
 """
 
-import hashlib
 import re
 import uuid
 from collections.abc import Sequence
@@ -16,13 +15,15 @@ import structlog
 from msgspec.structs import replace
 
 from impl.base.errors import AmberioError
-from impl.components.lakehouse.catalog.entries import CatalogEntry, dotted
+from impl.components.lakehouse.catalog.entries import CatalogEntry, digest, dotted
 from impl.components.lakehouse.catalog.errors import AlreadyExists, Forbidden, NoSuchFile, NoSuchNamespace
 from impl.components.lakehouse.catalog.files import Files, JobFiles
-from impl.components.lakehouse.catalog.formats import jobs, rebase, tables
+from impl.components.lakehouse.catalog.formats import jobs, properties, rebase, tables
 from impl.components.lakehouse.catalog.formats.tables import Json, TableChange
 from impl.components.lakehouse.catalog.resources import Resource
+from impl.components.lakehouse.catalog.restrictions import restrict
 from impl.components.lakehouse.catalog.store import Transaction
+from impl.components.lakehouse.catalog.warehouse import Catalog, members_of
 from impl.services.encryption.envelope import Method
 
 _VERSION: Final = re.compile(r"/(\d{1,18})-[^/]*\.metadata\.json$")
@@ -50,13 +51,20 @@ class MetadataFile(NamedTuple):
 async def after_commit(table: Resource, version: MetadataFile) -> None:
     """Update a table's metrics after a commit, and delete the metadata files that the commit made obsolete.
 
-    A failed deletion is logged and not raised, because the commit has already succeeded.
+    A file is kept if it is the current metadata of a table that was registered from it. A failed deletion is logged and
+    not raised, because the commit has already succeeded.
     """
     if version.totals is not None:
         table.warehouse.catalog.metrics.observe(table.label, version.totals)
+    if not version.obsolete:
+        return
     try:
+        in_use = {
+            each["metadata"] async for _, each in members_of(table.warehouse.catalog.store, table.warehouse.bucket)
+        }
         for file in version.obsolete:
-            await file.delete(file.directory)
+            if file.directory not in in_use:
+                await file.delete(file.directory)
     except AmberioError as error:
         log.warning("old metadata files were not deleted", table=table.label, reason=str(error))
 
@@ -69,17 +77,22 @@ async def current(resource: Resource) -> MetadataFile:
         Forbidden: A data filter applies to the caller, or the file may not be read.
         NoSuchTable, NoSuchView: The table or view does not exist.
     """
-    return await read_version(await resource.metadata_file(), resource.entry.metadata_location)
+    return await read_version(
+        resource.warehouse.catalog, await resource.metadata_file(), resource.entry.metadata_location
+    )
 
 
-async def read_version(files: Files, location: str) -> MetadataFile:
-    """Read the metadata file at `location`. Raises CatalogError unless the file is exactly one JSON value.
+async def read_version(catalog: Catalog, files: Files, location: str) -> MetadataFile:
+    """Read the metadata file at `location` for a response, without any properties that would configure the client.
 
-    The check is needed because clients can overwrite the file, and its bytes are copied verbatim into responses.
+    Clients can overwrite the file, whose bytes are normally copied verbatim into the response. Raises CatalogError
+    unless the file is exactly one JSON object.
     """
     content = await files.read(location)
     with tables.refusing(f"{location} is not JSON"):
-        msgspec.json.decode(content, type=msgspec.Raw)
+        needs_filtering = properties.may_configure_clients(content)
+    if needs_filtering:
+        content = await catalog.run(partial(jobs.without_client_settings, location), JobFiles(files))
     return MetadataFile(location, content)
 
 
@@ -108,6 +121,7 @@ async def apply(named: Resource, change: TableChange, transaction: Transaction[C
         return await current(resource)
     if metadata.directory != entry.location:
         resource = resource.having(relocated(resource, entry, metadata.directory))
+        await restrict(resource)
     return await publish(resource, action, metadata, transaction, files.encryption)
 
 
@@ -229,7 +243,8 @@ async def visible(resource: Resource, file: str = "") -> tuple[Files, str]:
         return files, entry.metadata_location
     if files.identity is resource.warehouse.identity:
         raise Forbidden(f"a data filter applies in {resource.label}, which needs a role or policy and a storage key")
-    start = f"{copies_of(resource)}/{digest(resource.filters)}-"
+    await restrict(resource)  # the directory of the copies changes with the prefix that a namespace requires
+    start = resource.copy_start
     named = re.match(f"{re.escape(start)}[0-9a-f]+(?=/)", file)
     copy = files.at(named[0] if named else start + digest(entry.metadata_location))
     location = f"{copy.directory}/metadata/filtered.metadata.json"
@@ -243,16 +258,3 @@ async def visible(resource: Resource, file: str = "") -> tuple[Files, str]:
         both = JobFiles(files.at(entry.metadata_location), copy, files)
         await both.write(location, await resource.warehouse.catalog.run(job, both, is_long=True))
     return copy, location
-
-
-def copies_of(table: Resource) -> str:
-    """Return the s3:// URL of the directory that holds a table's filtered copies.
-
-    No namespace can have the same directory, because `slashed` escapes the name "_filtered".
-    """
-    return f"{table.base_location}/_filtered/{digest(table.entry.location)}"
-
-
-def digest(*values: object) -> str:
-    """Return a hash of JSON-serializable values as 32 hexadecimal digits, for use in names."""
-    return hashlib.sha256(msgspec.json.encode(values)).hexdigest()[:32]

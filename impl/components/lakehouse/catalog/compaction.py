@@ -4,13 +4,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from impl.components.lakehouse.catalog.commits import MetadataFile, after_commit, apply, copies_of
+from impl.components.lakehouse.catalog.commits import MetadataFile, after_commit, apply
 from impl.components.lakehouse.catalog.entries import CatalogEntry, MaintenancePlan, is_within
 from impl.components.lakehouse.catalog.errors import CatalogError, CommitFailed, NoSuchFile
 from impl.components.lakehouse.catalog.files import Files, JobFiles
 from impl.components.lakehouse.catalog.formats import jobs
 from impl.components.lakehouse.catalog.formats.tables import Json, TableChange
-from impl.components.lakehouse.catalog.resources import Resource
+from impl.components.lakehouse.catalog.references import outside_delta_tables, unshared
+from impl.components.lakehouse.catalog.resources import GENERATED, Resource
 from impl.components.lakehouse.catalog.store import Transaction
 
 ACTION: Final = "MaintainTable"
@@ -35,6 +36,9 @@ async def maintain(table: Resource, plan: MaintenancePlan) -> dict[str, int]:
 async def to_purge(resource: Resource, action: str) -> list[tuple[Files, str]]:
     """Return the files to delete when a table or view is purged, as pairs of directory and file location.
 
+    Files to which another table refers are left out. A location that a client has chosen may hold other data, so only
+    the files to which the table itself refers are deleted there.
+
     Call this function before the drop, because another table may take the location afterwards. `action` is the catalog
     action that authorizes the purge.
 
@@ -44,7 +48,27 @@ async def to_purge(resource: Resource, action: str) -> list[tuple[Files, str]]:
     directories, metadata = await _directories_of(resource, action), resource.entry.metadata_location
     with suppress(NoSuchFile):
         _check_collectable(resource, await summary_of(resource, directories[0].at(metadata)))
-    return [(files, location) for files in directories for location in await files.times_ms()]
+    purged = []
+    for files in directories:
+        listed = list(await files.times_ms())
+        own = outside_delta_tables(listed, listed)
+        if files is directories[0] and not GENERATED.match(f"{files.directory}/"):
+            own = await _referenced(resource, files, own)
+        purged += [(files, location) for location in await unshared(resource, files.directory, own)]
+    return purged
+
+
+async def _referenced(resource: Resource, files: Files, locations: list[str]) -> list[str]:
+    """Return the locations to which a table or view refers. Raises CatalogError if the table cannot be read."""
+    metadata = resource.entry.metadata_location
+    if resource.kind == "view":
+        return [location for location in locations if location == metadata]
+    job, readable = partial(jobs.find_orphans, metadata, locations), JobFiles(files.at(metadata), files)
+    try:
+        others = set(await resource.warehouse.catalog.run(job, readable, is_long=True))
+    except CatalogError as error:
+        raise CatalogError(f"the files of {resource.label} are unknown, so drop it without a purge: {error}") from None
+    return [location for location in locations if location not in others]
 
 
 async def _directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
@@ -61,7 +85,7 @@ async def _directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
         is_above = any(is_within(files.directory, f"{other['location']}/{name}") for name in ("data", "metadata"))
         if path != resource.path and (is_below or is_above):
             raise CatalogError(f"another table has files below {files.directory}, too, so none is deleted there")
-    copies = files.at(copies_of(resource))
+    copies = files.at(resource.copies)
     return (files, copies) if copies.may_all("s3:GetObject") and copies.may_all("s3:DeleteObject") else (files,)
 
 
@@ -135,18 +159,20 @@ async def _remove_orphans(table: Resource, after_s: int) -> int:
     """
     catalog, (files, *copies) = table.warehouse.catalog, await _directories_of(table, ACTION)
     before_ms = catalog.clock.now_ms() - after_s * 1000
-    old = [location for location, at_ms in (await files.times_ms()).items() if at_ms <= before_ms]
+    times = await files.times_ms()
+    old = outside_delta_tables([location for location, at_ms in times.items() if at_ms <= before_ms], times)
     fenced = await catalog.store.change(table.path, partial(_metadata_file, table))
     assert fenced is not None, "only a change with a key is replayed"
     orphans = await catalog.run(
         partial(jobs.find_orphans, fenced.directory, old), JobFiles(fenced, files), is_long=True
     )
+    orphans = await unshared(table, files.directory, orphans)
     for location in orphans:
         await files.delete(location)
-    return len(orphans) + sum([await _remove_copies(each, before_ms) for each in copies])
+    return len(orphans) + sum([await _remove_copies(table, each, before_ms) for each in copies])
 
 
-async def _remove_copies(files: Files, before_ms: int) -> int:
+async def _remove_copies(table: Resource, files: Files, before_ms: int) -> int:
     """Delete the filtered copies that have no file newer than `before_ms`, and return the number of deleted files.
 
     A copy's metadata is deleted first, so that the next reader makes the copy again.
@@ -154,6 +180,7 @@ async def _remove_copies(files: Files, before_ms: int) -> int:
     times, length = await files.times_ms(), len(files.directory) + 1
     young = {location[length:].partition("/")[0] for location, at_ms in times.items() if at_ms > before_ms}
     old = [location for location in times if location[length:].partition("/")[0] not in young]
+    old = await unshared(table, files.directory, old)
     for location in sorted(old, key=lambda location: not location.endswith(".json")):
         await files.delete(location)
     return len(old)

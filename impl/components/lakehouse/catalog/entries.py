@@ -1,5 +1,6 @@
 """The catalog's entries for warehouses, namespaces, tables and views, and the encodings of their names. No I/O."""
 
+import hashlib
 import re
 from typing import Annotated, Final, Literal
 from urllib.parse import quote, unquote
@@ -48,6 +49,11 @@ class DataFilter(Document, frozen=True):
     row_filter: str
     field_ids: dict[str, int]
     principal_ids: tuple[str, ...] = ()
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names and the unique ids of the principals to whom the filter applies."""
+        return (*self.principals, *self.principal_ids)
 
 
 class MaintenancePlan(Document, frozen=True):
@@ -114,6 +120,11 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     tags: dict[str, str] = {}
 
     @property
+    def id(self) -> str:
+        """The id of a table or view: its creation id, or the digest of its location if it has none."""
+        return self.creation_id or digest(self.location)
+
+    @property
     def summary(self) -> Attributes:
         """The attributes that listings show: kind, location, metadata location, and when any maintenance is due."""
         due = () if self.schedule is None else (("due-ms", str(self.schedule.due_ms)),)
@@ -161,6 +172,11 @@ def slashed(name: Name) -> str:
     becomes "a~2fb/c".
     """
     return "/".join(_UNSAFE.sub(lambda found: f"~{ord(found[0]):02x}", level) for level in name)
+
+
+def digest(*values: object) -> str:
+    """Return a hash of JSON-serializable values as 32 hexadecimal digits, for use in names."""
+    return hashlib.sha256(msgspec.json.encode(values)).hexdigest()[:32]
 
 
 def is_within(location: str, directory: str) -> bool:

@@ -16,6 +16,7 @@ from impl.base.requester import is_account
 from impl.components.lakehouse.catalog.entries import CatalogEntry, MaintenanceSchedule
 from impl.components.lakehouse.catalog.errors import NoSuchWarehouse
 from impl.components.lakehouse.catalog.resources import Resource
+from impl.components.lakehouse.catalog.restrictions import restrict
 from impl.components.lakehouse.catalog.store import Transaction
 from impl.components.lakehouse.catalog.warehouse import Catalog, Warehouse
 from impl.protocol.operations import Condition
@@ -56,10 +57,20 @@ async def _visit(catalog: Catalog, path: str, head: Head) -> None:
         attribute(head.attributes, "kind") == "staged" and now_ms > head.updated_at_ms + STAGED_MS
     ):
         await catalog.node.delete(path, condition=Condition("etag_is", head.etag), write_id=None)
-    elif (due_ms := attribute(head.attributes, "due-ms")) and int(due_ms) <= now_ms:
+        return
+    if attribute(head.attributes, "kind") == "table":
+        await _close_files(warehouse, path)
+    if (due_ms := attribute(head.attributes, "due-ms")) and int(due_ms) <= now_ms:
         await _maintain(warehouse, path, now_ms)
     else:
         await catalog.store.tidy(path, head)
+
+
+async def _close_files(warehouse: Warehouse, path: str) -> None:
+    """Give the bucket the restrictions of a table's data filters if it lacks them, as it may after a recovery."""
+    if (entry := await warehouse.catalog.store.get(path)) is not None and entry.filters:
+        table = await Resource.find(warehouse, "table", warehouse.member_at(path))
+        await restrict(table.having(entry))
 
 
 async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:

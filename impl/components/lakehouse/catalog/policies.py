@@ -9,9 +9,10 @@ from msgspec.structs import replace
 from impl.access.iam.bindings import bound
 from impl.access.policy import Policy
 from impl.access.policy.parser import parse_attached
+from impl.access.policy.statements import DENY
 from impl.access.principal import Bindings
 from impl.base.memoize import memoize
-from impl.components.lakehouse.catalog.entries import CatalogEntry, Name, dotted, slashed
+from impl.components.lakehouse.catalog.entries import CatalogEntry, EntryKind, Name, dotted, slashed
 
 ARN: Final = "arn:aws:iceberg:::"
 _BY_S3: Final = {
@@ -31,6 +32,31 @@ ROLES: Final = {
     "TableWriter": (*READING, "CreateTable", "UpdateTable", "CreateView", "UpdateView"),
     "TableReader": READING,
 }
+
+
+def actions_on(kind: EntryKind) -> list[str]:
+    """Return the actions that can be taken on an existing table, or on an existing view."""
+    endings = kind.title(), "Policy", "Tags", "DataFilter"
+    return [action for action in S3_ACTION if action.endswith(endings) and not action.startswith("Create")]
+
+
+def ends_denial(level: CatalogEntry, kind: EntryKind, old_arn: str, new_arn: str | None, keeps_tags: bool) -> bool:
+    """Return whether a denial in a level's policy may apply to a table or view before a rename, and not afterwards.
+
+    Args:
+        new_arn: The ARN after the rename, or None if the new name is not below the level.
+        keeps_tags: Whether the table has the same tags under both names, including the inherited ones.
+    """
+    if not level.policy:
+        return False
+    policy = bound(parse, level.policy, "the policy", level.bindings.get("", ()))
+    for each in (each for action in actions_on(kind) for each in policy.about(f"iceberg:{action}")):
+        has_variables = any("${" in pattern for pattern in each.resources.patterns)
+        if each.effect is DENY and (has_variables or each.resources.has(old_arn, {})):
+            tests_tags = any(key.lower().startswith("aws:resourcetag/") for key in each.keys)
+            if new_arn is None or not each.resources.has(new_arn, {}) or (tests_tags and not keeps_tags):
+                return True
+    return False
 
 
 def arn_of(warehouse: str, name: Name) -> str:

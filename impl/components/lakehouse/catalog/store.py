@@ -7,7 +7,7 @@ its record turns from pending to committed, as in Percolator (Peng and Dabek, 20
 import hashlib
 import uuid
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
@@ -139,14 +139,26 @@ class Transaction(Generic[V]):
         self.values[path] = value
 
 
+BeforeResponse = Callable[[Iterable[str]], Awaitable[None]]
+"""A function that is awaited with the paths of each committed change, and may raise OutcomeUnknown."""
+
+
 class TransactionalStore(Generic[V]):
     """A key-value store with atomic changes of several keys, which keeps each value of type `kind` in a register.
 
     `counts` holds the number of attempts with each outcome, for the metrics. The specification is Catalog.tla.
     """
 
-    def __init__(self, kind: type[V], node: ObjectNode, clock: Clock, random: Random) -> None:
+    def __init__(
+        self,
+        kind: type[V],
+        node: ObjectNode,
+        clock: Clock,
+        random: Random,
+        before_response: BeforeResponse | None = None,
+    ) -> None:
         self.counts = Counter[str]()
+        self._before_response = before_response
         self._decode: Callable[[bytes], _Cell[V]] = msgspec.msgpack.Decoder(_Cell[kind]).decode  # type: ignore[valid-type]
         self._node = node
         self._clock = clock
@@ -170,6 +182,12 @@ class TransactionalStore(Generic[V]):
             elif status == "intent" and (value := await self.get(path)) is not None:
                 yield path, dict(value.summary)
 
+    async def values(self, prefix: str) -> AsyncIterator[tuple[str, V]]:
+        """Yield the path and the value of each register under `prefix`. Memory is reserved for one value at a time."""
+        async for path, _ in self.summaries(prefix):
+            if (value := (await self._read(path, is_writer=False, reservation=prefix))[1].value) is not None:
+                yield path, value
+
     async def change(
         self, queue: str, decide: Callable[[Transaction[V]], Awaitable[T]], key: IdempotencyKey | None = None
     ) -> T | None:
@@ -190,6 +208,14 @@ class TransactionalStore(Generic[V]):
             CommitFailed: All ATTEMPTS_MAX attempts conflicted with other changes.
             OutcomeUnknown: The change may or may not have committed.
         """
+        transaction, result = await self._change(queue, decide, key)
+        if self._before_response is not None:
+            await self._before_response(transaction.seen)
+        return result
+
+    async def _change(
+        self, queue: str, decide: Callable[[Transaction[V]], Awaitable[T]], key: IdempotencyKey | None
+    ) -> tuple[Transaction[V], T | None]:
         async with self._queues.turn(queue):
             for _ in range(ATTEMPTS_MAX):
                 transaction = Transaction(self._read, key)
@@ -197,14 +223,14 @@ class TransactionalStore(Generic[V]):
                     result = await decide(transaction)
                 except _Replayed:
                     self.counts["replayed"] += 1
-                    return None
+                    return transaction, None
                 except (CatalogError, InvalidArgument, TooLarge, QuotaExceeded, Overloaded):
                     self.counts["refused"] += 1
                     await _undo(transaction)
                     raise
                 if await self._commit(transaction):
                     self.counts["committed"] += 1
-                    return result
+                    return transaction, result
                 self.counts["retried"] += 1
                 await _undo(transaction)
                 await self._clock.sleep(PAUSE_S * self._random.uniform())
@@ -263,15 +289,16 @@ class TransactionalStore(Generic[V]):
             await self.get(path)
         await self._delete(record, _COMMITTED)
 
-    async def _read(self, path: str, is_writer: bool = True) -> tuple[str, _State[V]]:
+    async def _read(self, path: str, is_writer: bool = True, reservation: str = "") -> tuple[str, _State[V]]:
         """Return a register's etag ("" if it is absent) and committed state (`Notice` and `Resolve` in Catalog.tla).
 
-        If `is_writer` is true, first wait until any pending transaction on the register is decided.
+        If `is_writer` is true, first wait until any pending transaction on the register is decided. `reservation` names
+        the memory for the value, which is otherwise reserved under the register's path.
         """
         for _ in range(ATTEMPTS_MAX):
             if (head := await live_head(self._node, path)) is None:
                 return "", _State()
-            await reserve(path, DECODED_FACTOR * head.size_bytes)
+            await reserve(reservation or path, DECODED_FACTOR * head.size_bytes)
             etag, cell = head.etag or "", self._decode(await whole_body(self._node, path, head))
             if cell.intent is None:
                 return etag, cell.state

@@ -25,7 +25,7 @@ from impl.base.s3_errors import InvalidAccessKeyId
 from impl.components.lakehouse.catalog.entries import CatalogEntry, Name, decoded, encoded
 from impl.components.lakehouse.catalog.errors import Forbidden, NoSuchWarehouse
 from impl.components.lakehouse.catalog.files import SCHEME, Files, JobFiles
-from impl.components.lakehouse.catalog.store import TransactionalStore
+from impl.components.lakehouse.catalog.store import BeforeResponse, TransactionalStore
 from impl.job_processes.pool import Workers
 from impl.services.buckets.service import Buckets
 from impl.services.registers import PathQueues
@@ -78,16 +78,19 @@ class LakehouseMetrics(Collector):
 class Catalog:
     """The Iceberg catalog of one node: the store, metrics and worker processes that all requests share.
 
-    If `is_open` is true (the setting `native.anonymous`), every caller may do everything.
+    If `is_open` is true (the setting `native.anonymous`), every caller may do everything. `before_response` is
+    passed to the store.
     """
 
-    def __init__(self, buckets: Buckets, workers: Workers, is_open: bool) -> None:
+    def __init__(
+        self, buckets: Buckets, workers: Workers, is_open: bool, before_response: BeforeResponse | None = None
+    ) -> None:
         self.buckets = buckets
         self.directory = buckets.directory
         self.region = buckets.region
         self.is_open = is_open
         self.node, self.clock, self.random = buckets.node, buckets.clock, buckets.random
-        self.store = TransactionalStore(CatalogEntry, self.node, self.clock, self.random)
+        self.store = TransactionalStore(CatalogEntry, self.node, self.clock, self.random, before_response)
         self.metrics = LakehouseMetrics(self.store.counts)
         self.copying = PathQueues()
         self._workers = workers
@@ -161,6 +164,15 @@ class Warehouse:
         """The evaluator of the caller's own S3 permissions in the warehouse's bucket."""
         return Authorizer(self.identity, self.bucket, self.properties, self.identity.root or self.catalog.is_open)
 
+    def unrestricted(self, table: CatalogEntry | None = None) -> Authorizer[Bucket]:
+        """Return an evaluator like `authorizer` that ignores the data filters of one table, or of all tables.
+
+        The catalog applies a table's filters itself, and must read the table's files to make a filtered copy.
+        """
+        authorizer = Authorizer(self.identity, self.bucket, self.properties, self.authorizer.may_all)
+        authorizer.ignore_restrictions(None if table is None else table.id)
+        return authorizer
+
     @property
     def is_owner(self) -> bool:
         """Whether the caller is the account that owns the bucket, or has unrestricted rights.
@@ -169,6 +181,12 @@ class Warehouse:
         """
         is_account = self.identity.principal.is_account and self.identity.owner == self.bucket.owner != ""
         return is_account or self.authorizer.may_all
+
+    @property
+    def must_pay(self) -> bool:
+        """Whether the bucket has Requester Pays, and the caller is neither in its owner's account nor unrestricted."""
+        is_other = self.identity.anonymous or self.identity.owner != self.bucket.owner
+        return self.bucket.documents.requester_pays and is_other and not self.authorizer.may_all
 
     def own_files(self, directory: str) -> Files:
         """Return access to the objects below an s3:// directory, with the caller's own S3 permissions."""
@@ -182,9 +200,14 @@ class Warehouse:
         """Return the path of the register of a table or view. A table and a view cannot have the same name."""
         return f"{self.start}t/{encoded(name[:-1])}/{encoded(name[-1:])}"
 
+    def member_prefixes(self, namespace: Name) -> list[str]:
+        """Return the path prefixes of the registers of all tables and views below a namespace, at any depth."""
+        start = f"{self.start}t/{encoded(namespace)}"
+        return [f"{start}/", f"{start}!"] if namespace else [start]
+
     def member_at(self, path: str) -> Name:
         """Return the name of the table or view whose register is at `path`, which is the inverse of `member_path`."""
-        return _member_at(self.bucket, path)
+        return member_at(self.bucket, path)
 
     def staged_path(self, name: Name, location: str) -> str:
         """Return the path of the register that proves that the server chose `location` for the staged table `name`."""
@@ -201,8 +224,9 @@ async def members_of(
 ) -> AsyncIterator[tuple[Name, dict[str, str]]]:
     """Yield the tables and views in a bucket, each with its `CatalogEntry.summary`. No permission is checked."""
     async for path, summary in store.summaries(f"{start_of(bucket)}t/"):
-        yield _member_at(bucket, path), summary
+        yield member_at(bucket, path), summary
 
 
-def _member_at(bucket: Bucket, path: str) -> Name:
+def member_at(bucket: Bucket, path: str) -> Name:
+    """Return the name of the table or view of a bucket whose register is at `path`."""
     return decoded(path.removeprefix(f"{start_of(bucket)}t/").replace("/", "!"))

@@ -1,12 +1,13 @@
 """The HTTP API of Delta Sharing, through which recipients list and read shared tables.
 
 A file's URL contains a sealed ticket, and this API serves the file itself. Unlike a presigned S3 URL, such a URL
-expires with the recipient's token, obeys the recipient's networks, and stops working when the table is no longer
-shared.
+expires with the recipient's token, obeys the recipient's networks, and stops working when the table (or its
+history) is no longer shared, or when a column of the file is dropped from the table.
 """
 
 from dataclasses import dataclass
 from email.utils import formatdate
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
@@ -22,9 +23,18 @@ from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.base.errors import AmberioError, BadSeal, KeyUnavailable, NeverWritten, NoSuchRoute, RangeNotSatisfiable
 from impl.base.request_scope import claim_share, reserve_decoded
 from impl.base.s3_errors import AccessDenied
-from impl.components.lakehouse.catalog.errors import CatalogError, Forbidden
+from impl.components.lakehouse.catalog import entries
+from impl.components.lakehouse.catalog.errors import CatalogError, Forbidden, NoSuchFile
+from impl.components.lakehouse.catalog.files import Files, JobFiles
 from impl.components.lakehouse.catalog.formats.tables import Json, refusing
-from impl.components.lakehouse.delta_sharing.queries import CAPABILITIES, Query, Question, SharedFiles, SharingJob
+from impl.components.lakehouse.delta_sharing.queries import (
+    CAPABILITIES,
+    Query,
+    Question,
+    SharedFiles,
+    SharingJob,
+    check_download,
+)
 from impl.components.lakehouse.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
 
 PAGE_MAX: Final = 1000
@@ -64,10 +74,18 @@ T = TypeVar("T", "_Ticket", "_Page")
 
 
 class _Ticket(NamedTuple):
+    """The right to download one file, which a query has checked against the table's latest `version`.
+
+    `metadata` is the digest of the location of an Iceberg table's metadata at that time.
+    """
+
     recipient: str
     digest: str
     location: str
     expires_ms: int
+    needs_history: bool = False
+    version: int = -1
+    metadata: str = ""
 
 
 class _Page(NamedTuple):
@@ -153,15 +171,15 @@ class SharingApi:
         table = await self._table(call, recipient)
         with refusing("The query is not valid"):
             asked = msgspec.convert(call.given, Query, strict=False)
-        if asked.needs_history and not table.has_history:
-            raise Forbidden("the table is shared without its history; ask for its latest version")
+        _check_history(table, asked.needs_history)
         files, location = await self._registry.open(table, self._properties(call))
         expires_ms = min(token.expires_ms, self._catalog.clock.now_ms() + URL_LIFETIME_MS)
         page = self._open(call, "pageToken", _Page)[:2] if call.given.get("pageToken") else (None, 0)
 
-        async def url_of(file: str) -> str:
+        async def url_of(file: str, version: int) -> str:
             files.require("s3:GetObject", file)
-            ticket = await self._seal(call, _Ticket(recipient.name, token.digest, file, expires_ms))
+            checked = asked.needs_history, version, entries.digest(location)
+            ticket = await self._seal(call, _Ticket(recipient.name, token.digest, file, expires_ms, *checked))
             start = call.request.base_url + call.request.path.rpartition("/")[0]
             return f"{start}/files/{digest_of(file)[:32]}.parquet?{TICKET}={quote(ticket, safe='')}"
 
@@ -169,8 +187,9 @@ class SharingApi:
             return await self._seal(call, _Page(version, offset, self._page_end_ms(call, expires_ms)))
 
         job = SharingJob(_QUESTIONS[name], files.directory, location, asked, _capabilities(call), expires_ms, page)
-        directories = (files.at(location), files) if location else (files,)
-        return await self._catalog.run(job, SharedFiles(*directories, url_of=url_of, token_of=token_of))
+        return await self._catalog.run(
+            job, SharedFiles(*_directories(files, location), url_of=url_of, token_of=token_of)
+        )
 
     def _properties(self, call: _Call) -> RequestProperties:
         return call.request.properties(self._catalog.clock.now_ms(), self._catalog.region)
@@ -185,7 +204,11 @@ class SharingApi:
     async def _file(self, call: _Call) -> Response:
         request, ticket = call.request, self._open(call, TICKET, _Ticket)
         recipient, _ = await self._admit(request, ticket.recipient, ticket.digest)
-        files, _ = await self._registry.open(await self._table(call, recipient), self._properties(call))
+        _check_history(table := await self._table(call, recipient), ticket.needs_history)
+        files, metadata = await self._registry.open(table, self._properties(call))
+        if await _has_changed(files, metadata, ticket):
+            job = partial(check_download, files.directory, metadata, ticket.location)
+            await self._catalog.run(job, JobFiles(*_directories(files, metadata)))
         head, content = await files.open(ticket.location)
         if (wanted := byte_range(request.header(b"range"), head.size_bytes)) == "unsatisfiable":
             raise RangeNotSatisfiable(f"the file has {head.size_bytes} bytes")
@@ -211,6 +234,26 @@ class SharingApi:
         if (value := msgspec.msgpack.decode(content, type=kind)).expires_ms <= self._catalog.clock.now_ms():
             raise Forbidden(f"{argument} has expired; query the table again")
         return value
+
+
+def _check_history(table: SharedTable, needs_history: bool) -> None:
+    if needs_history and not table.has_history:
+        raise Forbidden("the table is shared without its history; ask for its latest version")
+
+
+def _directories(files: Files, metadata: str) -> tuple[Files, ...]:
+    return (files.at(metadata), files) if metadata else (files,)
+
+
+async def _has_changed(files: Files, metadata: str, ticket: _Ticket) -> bool:
+    """Return whether a table has had a commit since a ticket was issued. `metadata` is "" for a Delta table."""
+    if metadata:
+        return entries.digest(metadata) != ticket.metadata
+    try:
+        await files.open(f"{files.directory}/_delta_log/{ticket.version + 1:020}.json")
+    except NoSuchFile:
+        return False
+    return True
 
 
 def _route(request: Request) -> tuple[str, dict[str, str]]:

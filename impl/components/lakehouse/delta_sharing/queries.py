@@ -4,6 +4,7 @@ import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import Annotated, Final
 
 import msgspec
@@ -53,7 +54,8 @@ class Question:
 
     Attributes:
         capabilities: The values of each capability in the client's `delta-sharing-capabilities` header.
-        url_of: Turns a file's location into a signed URL, which is valid until the Unix time `expires_ms`.
+        url_of: Turns a file's location into a signed URL, which is valid until the Unix time `expires_ms`. It also
+            takes the table's latest version, against which the file has been checked.
         token_of: Seals the values of `pinned` and `offset` for the next page into a page token.
         pinned: The table's latest version when the first page was served, or None on the first page.
         offset: The number of files on earlier pages.
@@ -62,7 +64,7 @@ class Question:
     history: History
     asked: Query
     capabilities: dict[str, list[str]]
-    url_of: Callable[[str], str]
+    url_of: Callable[[str, int], str]
     token_of: Callable[[int, int], str]
     expires_ms: int
     pinned: int | None = None
@@ -103,9 +105,13 @@ class Question:
         """Respond with the table's change data feed for the requested range of versions."""
         return self._range(with_rows=True)
 
+    @cached_property
+    def _newest(self) -> int:
+        return max(self.history.times_ms)
+
     @property
     def _latest(self) -> int:
-        return max(self.history.times_ms) if self.pinned is None else self.pinned
+        return self._newest if self.pinned is None else self.pinned
 
     def _as_of(self, version: int | None, timestamp: str | None) -> int:
         """Return the newest version at or before `version` or `timestamp`, or the latest if both are None.
@@ -191,7 +197,8 @@ class Question:
         return {"metaData": metadata | {"configuration": feed, "version": version}}
 
     def _file_line(self, name: str, version: int, action: FileAction, is_delta: bool) -> Json:
-        fields, url = action.fields, self.url_of(action.fields["path"])
+        self.history.check_file(action.fields["path"])
+        fields, url = action.fields, self.url_of(action.fields["path"], self._newest)
         common = {
             "id": hashlib.sha256(fields["path"].encode()).hexdigest()[:32],
             "expirationTimestamp": self.expires_ms,
@@ -222,7 +229,7 @@ class SharedFiles(JobFiles):
     def __init__(
         self,
         *directories: Files,
-        url_of: Callable[[str], Awaitable[str]],
+        url_of: Callable[[str, int], Awaitable[str]],
         token_of: Callable[[int, int], Awaitable[str]],
     ) -> None:
         super().__init__(*directories)
@@ -247,18 +254,24 @@ class SharingJob:
     page: tuple[int | None, int]
 
     async def __call__(self, files: SharedFiles) -> Response:
-        def url_of(location: str) -> str:
-            return blocking(files.url_of(location))
+        def url_of(location: str, version: int) -> str:
+            return blocking(files.url_of(location, version))
 
         def token_of(version: int, offset: int) -> str:
             return blocking(files.token_of(version, offset))
 
-        history = await self._history(files)
+        history = await _history(self.directory, self.metadata_file, files)
         return self.method(
             Question(history, self.asked, self.capabilities, url_of, token_of, self.expires_ms, *self.page)
         )
 
-    async def _history(self, files: JobFiles) -> History:
-        if self.metadata_file:
-            return IcebergLog(await open_table(self.metadata_file, files))
-        return DeltaLog(BucketIO(files), self.directory)
+
+async def check_download(directory: str, metadata_file: str, location: str, files: JobFiles) -> None:
+    """Raise CatalogError if a data file has a column that its table has lost. The arguments are as in `SharingJob`."""
+    (await _history(directory, metadata_file, files)).check_file(location)
+
+
+async def _history(directory: str, metadata_file: str, files: JobFiles) -> History:
+    if metadata_file:
+        return IcebergLog(await open_table(metadata_file, files))
+    return DeltaLog(BucketIO(files), directory)

@@ -9,13 +9,14 @@ from typing import Final
 from urllib.parse import unquote
 
 from impl.access.auth import Verifier
-from impl.access.authorizer import check_owner
+from impl.access.authorizer import PAYER, check_owner, check_payer
 from impl.api.http import arguments
 from impl.api.http.arguments import matched
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.native.guard import owners_expected
 from impl.api.native.inputs import OWNER_EXPECTED
 from impl.base.errors import AmberioError, NoSuchRoute
+from impl.base.request_audit import announce_change
 from impl.base.request_scope import reserve_decoded
 from impl.components.lakehouse.catalog.errors import NoSuchFile
 from impl.components.lakehouse.catalog.files import SCHEME
@@ -72,6 +73,7 @@ class IcebergApi:
             request.body = await read_body(request, bytes_max)
         call = await self._call(request, name, segments)  # after the body: the client may have lost its rights by now
         await reserve_decoded(call.content)
+        await announce_change()
         for _ in range(RETRIES_MAX):
             with suppress(NoSuchFile):  # later commits may have deleted the metadata file that was current
                 return await row.handle(call)
@@ -97,6 +99,8 @@ class IcebergApi:
         warehouse = await self._catalog.open(name, request.identity, properties)
         for expected in owners_expected(request):
             check_owner(OWNER_EXPECTED.decode(), expected, warehouse.bucket.owner)
+        if warehouse.must_pay:
+            check_payer(request.identity, warehouse.bucket.owner, request.header(PAYER.encode()))
         return IcebergCall(request, request.body if isinstance(request.body, bytes) else b"", warehouse, segments)
 
 

@@ -7,6 +7,7 @@ See "Action Reconciliation" in that protocol.
 
 import re
 from collections.abc import Iterator
+from functools import cached_property
 from itertools import accumulate
 from typing import Any, Final, Literal, NamedTuple, Protocol
 from urllib.parse import unquote
@@ -15,11 +16,13 @@ from impl.components.lakehouse.catalog.errors import CatalogError, NoSuchTable
 from impl.components.lakehouse.catalog.formats.file_io import BucketIO
 from impl.components.lakehouse.catalog.formats.scans import FILES_MAX
 from impl.components.lakehouse.catalog.formats.tables import Json, decode
+from impl.components.lakehouse.sharing.columns import Columns
 from impl.job_processes.child import blocking
 
 _COMMIT: Final = re.compile(r"(\d{20})\.json")
 _CHECKPOINT: Final = re.compile(r"(\d{20})\.checkpoint(?:\.\d{10}\.(\d{10}))?\.parquet")
 _FEATURES: Final = frozenset({"columnMapping", "timestampNtz", "deletionVectors", "vacuumProtocolCheck", "variantType"})
+_OF_CHANGE_FEED: Final = ("_change_type", "__is_cdc")
 _SHOWN: Final = ("partitionValues", "size", "modificationTime", "deletionTimestamp", "dataChange", "stats")
 
 
@@ -57,6 +60,9 @@ class History(Protocol):
     def changes(self, version: int) -> list[FileAction]:
         """Return the file actions by which one version changed the table's rows, which excludes compaction."""
 
+    def check_file(self, location: str) -> None:
+        """Raise CatalogError if a data file has a column that the latest version does not have."""
+
 
 class DeltaLog:
     """The version history of the Delta table in `directory`, read from its `_delta_log`. Implements `History`.
@@ -93,6 +99,17 @@ class DeltaLog:
             for kind, fields in self._actions(f"{version:020}.json")
             if kind == "cdc" or (kind in ("add", "remove") and fields["dataChange"])
         ]
+
+    def check_file(self, location: str) -> None:
+        """Check a file's columns by its footer. The log cannot tell, because checkpoints omit earlier schemas."""
+        self._columns.check(self._io.files, location)
+
+    @cached_property
+    def _columns(self) -> Columns:
+        metadata = self.describe(max(self.times_ms)).metadata
+        settings = metadata.get("configuration", {}).items()
+        tracking = [name for key, name in settings if key.startswith("delta.rowTracking.materialized")]
+        return Columns(decode(metadata["schemaString"].encode()), of_writers=(*_OF_CHANGE_FEED, *tracking))
 
     def _list(self) -> dict[int, int]:
         times = {}

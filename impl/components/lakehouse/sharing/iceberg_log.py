@@ -5,12 +5,13 @@ refused: one with delete files, or with files from before a column was renamed.
 """
 
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Final
 
 import msgspec
 from pyiceberg.conversions import from_bytes, to_json
 from pyiceberg.manifest import DataFile, FileFormat, ManifestEntry, ManifestEntryStatus
-from pyiceberg.schema import Schema, sanitize_column_names
+from pyiceberg.schema import Schema, index_by_id, sanitize_column_names
 from pyiceberg.types import (
     DateType,
     DecimalType,
@@ -22,20 +23,30 @@ from pyiceberg.types import (
     MapType,
     StringType,
     StructType,
+    TimestampType,
 )
 
 from impl.components.lakehouse.catalog.errors import CatalogError
 from impl.components.lakehouse.catalog.formats.scans import Table, field_ids
 from impl.components.lakehouse.catalog.formats.tables import Json, ancestry
+from impl.components.lakehouse.sharing.columns import Columns
 from impl.components.lakehouse.sharing.delta_log import Description, FileAction
 
 _SPARK: Final = {
     **{same: same for same in ("boolean", "long", "float", "double", "date", "string", "binary")},
     "int": "integer",
     "uuid": "binary",
-    "timestamp": "timestamp",
+    "timestamp": "timestamp_ntz",
     "timestamptz": "timestamp",
 }
+_PROTOCOL: Final = {"minReaderVersion": 1, "minWriterVersion": 4}
+_PROTOCOL_WITH_NTZ: Final = {
+    "minReaderVersion": 3,
+    "minWriterVersion": 7,
+    "readerFeatures": ["timestampNtz"],
+    "writerFeatures": ["timestampNtz", "changeDataFeed"],
+}
+"""The protocol of a table with timestamps without a time zone, which other readers would take for UTC."""
 _WITH_BOUNDS: Final = (IntegerType, LongType, StringType, DateType)
 
 
@@ -59,14 +70,16 @@ class IcebergLog:
 
         No partition columns are reported, because Iceberg's data files contain all columns.
         """
+        schema = self._schema(version)
+        has_ntz = any(isinstance(field.field_type, TimestampType) for field in index_by_id(schema).values())
         metadata = {
             "id": str(self._table.model.table_uuid),
             "format": {"provider": "parquet", "options": {}},
-            "schemaString": msgspec.json.encode(spark_type(self._schema(version).as_struct())).decode(),
+            "schemaString": msgspec.json.encode(spark_type(schema.as_struct())).decode(),
             "partitionColumns": [],
             "configuration": {"delta.enableChangeDataFeed": "true"},
         }
-        return Description({"minReaderVersion": 1, "minWriterVersion": 4}, metadata)
+        return Description(_PROTOCOL_WITH_NTZ if has_ntz else _PROTOCOL, metadata)
 
     def files(self, version: int) -> list[FileAction]:
         """Return an `add` action for each data file of a version. Raises CatalogError if clients would misread one."""
@@ -82,6 +95,19 @@ class IcebergLog:
         if snapshot is None or snapshot["summary"]["operation"] == "replace":
             return []
         return self._actions(self._table.changes(snapshot["snapshot-id"]), max(self.times_ms))
+
+    def check_file(self, location: str) -> None:
+        """Check a file's columns by its footer, unless no file of the table can have any other columns."""
+        if self._columns is not None:
+            self._columns.check(self._table.io.files, location)
+
+    @cached_property
+    def _columns(self) -> Columns | None:
+        """The table's columns, or None if it has never dropped a field, nor imported files (with a name mapping)."""
+        model, ids = self._table.model, frozenset(index_by_id(self._table.model.schema()))
+        if len(ids) == model.last_column_id and model.name_mapping() is None:
+            return None
+        return Columns(spark_type(model.schema().as_struct()), ids)
 
     def _schema(self, version: int) -> Schema:
         model, schema_id = self._table.model, self._snapshots.get(version, {}).get("schema-id", -1)

@@ -201,8 +201,12 @@ async def source(warehouse: Warehouse, iceberg: Name, location: str) -> tuple[Fi
 
     `iceberg` names a table in the catalog. If it is empty, the table is the Delta table at `location`, and the metadata
     location is "". Raises AccessDenied if the caller may not load the Iceberg table, and Forbidden if a data filter
-    applies.
+    applies or the bucket has Requester Pays.
     """
+    if warehouse.bucket.documents.requester_pays:
+        raise Forbidden(
+            "a table in a Requester Pays bucket cannot be shared, because recipients have no account to pay"
+        )
     if not iceberg:
         return warehouse.own_files(location), "", warehouse.bucket.creation_id
     table = await Resource.find(warehouse, "table", iceberg)

@@ -2,6 +2,10 @@
 
 A record is its length, a flag, a CRC32C and its bytes, compressed by zstd if that saves space. The checksum covers the
 LSN, so a record is valid in one place only. A segment is synced before the next one exists: only the last can be torn.
+
+A torn record and a corrupt one look alike. A log that is the only copy of its records therefore also keeps its synced
+end in a file of its own, which it syncs after each record and before the record is acknowledged. A bad record below
+that end is corrupt, and one above it was never acknowledged. If a crash tears that file, no record is torn.
 """
 
 import struct
@@ -10,12 +14,15 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+import structlog
 import zstandard
 from awscrt.checksums import crc32c
 
 from impl.components.logtier.hot.files import Corrupt, LogFiles
 
 MAGIC: Final = b"AMBWAL01"
+SYNCED_END: Final = "synced-end"
+"""The name of the file with the LSN up to which the log is known to be synced. Logs of earlier releases lack it."""
 COMPRESSED_BYTES_MIN: Final = 512
 BUFFER_BYTES_MAX: Final = 1024 * 1024
 CANDIDATES_MAX: Final = 1024
@@ -26,6 +33,8 @@ A limit is needed because client data can make every offset look like the start 
 _HEADER: Final = struct.Struct("<I?I")
 _COVERED: Final = struct.Struct("<QI?")
 
+log = structlog.get_logger(__name__)
+
 
 class Wal:
     """A write-ahead log in segment files. Each record is identified by its byte position, the LSN.
@@ -34,23 +43,27 @@ class Wal:
     synced. Any call may raise Corrupt or OSError, after which the log must be opened again.
 
     Args:
-        is_each_synced: Whether the caller syncs each record before it appends the next. If so, a bad record that is
-            followed by a good one is reported as corruption, instead of being taken for a torn end.
+        is_only_copy: Whether the records exist nowhere else. If so, the loss of a durable record raises Corrupt,
+            instead of being taken for a torn end. The caller must then force each record before it appends the next.
     """
 
     def __init__(
-        self, files: LogFiles, segment_bytes: int, *, compresses: bool = True, is_each_synced: bool = False
+        self, files: LogFiles, segment_bytes: int, *, compresses: bool = True, is_only_copy: bool = False
     ) -> None:
         self._files = files
         self._segment_bytes = segment_bytes
+        self._is_only_copy = is_only_copy
         self._compressor = zstandard.ZstdCompressor(level=1) if compresses else None
         self._decompressor = zstandard.ZstdDecompressor()
         self._buffer = bytearray()
         self._bases = [int(name[4:-4]) for name in files.names() if name.startswith("wal-")] or [0]
-        self.end = self._find_end(is_each_synced)
+        self.end = self._find_end()
         # what a killed process wrote may be in the kernel's cache only
         files.sync(_name(self._bases[-1]))
         files.sync_names()
+        if is_only_copy:
+            self._record_end()
+            files.sync_names()
         self.durable = self.end
 
     @property
@@ -63,8 +76,9 @@ class Wal:
         return len(self._bases)
 
     def missing_files(self) -> list[str]:
-        """Return the names of the log's segment files that have disappeared from the directory."""
-        return sorted(set(map(_name, self._bases)).difference(self._files.names()))
+        """Return the names of the log's files that have disappeared from the directory."""
+        names = {*map(_name, self._bases), *([SYNCED_END] if self._is_only_copy else [])}
+        return sorted(names.difference(self._files.names()))
 
     def append(self, record: bytes) -> int:
         """Add a record to the log's buffer, and return its LSN. Call `force` to make the record durable."""
@@ -91,10 +105,12 @@ class Wal:
             self._buffer.clear()
 
     def force(self) -> None:
-        """Make all records durable, with one sync."""
+        """Make all records durable, with one sync, or with two if the log is their only copy."""
         if self.durable < self.end:
             self.write()
             self._files.sync(_name(self._bases[-1]))
+            if self._is_only_copy:
+                self._record_end()
             self.durable = self.end
 
     def read(self, lsn: int) -> bytes:
@@ -135,22 +151,44 @@ class Wal:
         self._bases.append(self.end)
         self.durable = self.end = self.end + len(MAGIC)
 
-    def _find_end(self, is_each_synced: bool) -> int:
+    def _record_end(self) -> None:
+        self._files.write(SYNCED_END, 0, _encode_end(self.end))
+        self._files.sync(SYNCED_END)
+
+    def _find_end(self) -> int:
         base = self._bases[-1]
         name, lsn = _name(base), base + len(MAGIC)
         begin = self._files.read(name, 0, len(MAGIC) + 1)
-        if len(begin) <= len(MAGIC):
-            self._files.write(name, 0, MAGIC)
-        elif not begin.startswith(MAGIC):
+        if len(begin) > len(MAGIC) and not begin.startswith(MAGIC):
             raise Corrupt(f"{name} begins with {begin[:-1]!r}, and this version reads {MAGIC!r}")
         record, after = self._at(base, lsn)
         while record is not None:
             lsn = after
             record, after = self._at(base, lsn)
-        if is_each_synced and (self._at(base, after)[0] is not None or self._ends_with_a_record(base, lsn)):
-            raise Corrupt(f"{name} has a bad record at {lsn - base}")
+        if self._is_only_copy:
+            self._check_end(base, lsn, after)
+        if len(begin) <= len(MAGIC):
+            self._files.write(name, 0, MAGIC)
         self._files.truncate(name, lsn - base)
         return lsn
+
+    def _check_end(self, base: int, end: int, after: int) -> None:
+        """Raise Corrupt if a durable record may lie beyond `end`, the LSN at which the valid records end.
+
+        `after` is the LSN at which the header of the bad record at `end`, if there is one, says that it ends.
+        """
+        name, stored = _name(base), self._files.read(SYNCED_END, 0, len(_encode_end(0)))
+        synced = int.from_bytes(stored[:8], "little")
+        is_intact = stored == _encode_end(synced)
+        if is_intact and end < synced:
+            raise Corrupt(f"{name} has a missing or bad record at {end - base}, and what follows was acknowledged")
+        if is_intact or not self._files.read(name, end - base, 1):
+            return
+        if SYNCED_END in self._files.names():
+            raise Corrupt(f"{name} has a bad record at {end - base}, and {SYNCED_END} is corrupt")
+        if self._at(base, after)[0] is not None or self._ends_with_a_record(base, end):
+            raise Corrupt(f"{name} has a bad record at {end - base}")
+        log.warning("the log of an earlier release is cut at a torn or corrupt record", file=name, offset=end - base)
 
     def _ends_with_a_record(self, base: int, bad: int) -> bool:
         """Return whether the segment ends with a valid record that lies after the bad record at the LSN `bad`.
@@ -180,6 +218,10 @@ class Wal:
 
 def _name(base: int) -> str:
     return f"wal-{base:020}.log"
+
+
+def _encode_end(lsn: int) -> bytes:
+    return struct.pack("<QI", lsn, _checksum(lsn, b"", False))
 
 
 def _checksum(lsn: int, record: bytes, is_compressed: bool) -> int:

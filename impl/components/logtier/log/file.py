@@ -52,7 +52,7 @@ class LogContents:
 
     def __init__(self, files: LogFiles, segment_bytes: int) -> None:
         self.marks = LogWatermarks()
-        self._wal = Wal(files, segment_bytes, compresses=False, is_each_synced=True)
+        self._wal = Wal(files, segment_bytes, compresses=False, is_only_copy=True)
         self._stripes: dict[int, int] = {}
         marked, batches = _Marked(LogWatermarks(), 0), []
         for lsn, encoded in self._wal.records(self._wal.start):
@@ -164,6 +164,7 @@ class FileLog:
         self._last = 0
         self._grown = asyncio.Event()
         self._lease = ("", 0.0)
+        self._is_closed = False
 
     async def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         return await self._run(lambda contents: contents.append(proposals, bytes_max))
@@ -205,10 +206,13 @@ class FileLog:
         return await self._run(LogContents.missing_files)
 
     async def close(self) -> None:
+        self._is_closed = True
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)
         self._thread.shutdown(wait=False)
 
     async def _run(self, call: Callable[[LogContents], T]) -> T:
+        if self._is_closed:
+            raise LogUnavailable("this node is stopping")
         response, last = await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
         if last > self._last:
             self._last = last
@@ -219,7 +223,10 @@ class FileLog:
     def _on_thread(self, call: Callable[[LogContents], T]) -> tuple[T, int]:
         try:
             contents = self._contents = self._contents or LogContents(self._files, self._segment_bytes)
-        except (Corrupt, OSError) as error:
+        except Corrupt as error:
+            remedy = "see 'The log is lost or corrupt' in docs/operate/log-tier.md"
+            raise LogUnavailable(f"the log's files are corrupt: {error}; {remedy}") from None
+        except OSError as error:
             raise LogUnavailable(f"the log's files cannot be used: {error}") from None
         try:
             return call(contents), contents.marks.last

@@ -3,6 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -32,7 +33,7 @@ def test_a_short_list_passes_over_many_deleted_keys_in_few_scans() -> None:
     tier = Tombstones(3000)
 
     async def paths() -> list[str]:
-        return [path async for path, _ in LogObjects(cast(LogTier, tier), 0).heads("logged/", None, 3000, 2)]
+        return [path async for path, _ in LogObjects(cast(LogTier, tier), 0, Mock()).heads("logged/", None, 3000, 2)]
 
     assert asyncio.run(paths()) == [row.key for row in tier.rows]
     assert tier.limits[0] == 2 and len(tier.limits) < 10
@@ -50,7 +51,7 @@ def test_a_body_is_refused_if_its_first_part_may_have_expired_before_the_last_ca
         around = SimpleNamespace(clock=clock, sizes=SimpleNamespace(part_bytes=5))
         tier: Any = SimpleNamespace(around=around, settings=LogSettings(retention_s=10), put=put)
         body: Any = SimpleNamespace(read=read, size_bytes=None)
-        return len(asyncio.run(LogObjects(tier, 100).store(body, 1)).parts)
+        return len(asyncio.run(LogObjects(tier, 100, Mock()).store(body, 1)).parts)
 
     assert store(takes_s=9) == 2
     with pytest.raises(RequestTimeout, match=r"log\.retention_s"):

@@ -4,7 +4,10 @@ import bz2
 import gzip
 import io
 import json
+import re
+from functools import reduce
 from typing import Any
+from unittest.mock import Mock
 
 import apsw
 import msgspec
@@ -12,6 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.components.select import expressions, values
 from impl.components.select.execution import run
 from impl.components.select.query import SelectJob, SelectObjectContentRequest
 
@@ -81,6 +85,41 @@ def test_a_query_of_nested_json_returns_the_expected_rows(sql: str, result: str)
 )
 def test_an_invalid_or_unsupported_query_is_refused(sql: str) -> None:
     assert select(sql, CSV, WITH_HEADER).startswith("error: ")
+
+
+@pytest.mark.parametrize(
+    ("column", "result"),
+    [
+        ("SUM(CAST(_1 AS DECIMAL))", "0.3"),
+        ("SUM(CAST(_2 AS DECIMAL) + 0.01)", "24691357802469135780.04"),
+        ("MAX(CAST(_1 / 8 AS DECIMAL(9, 2)))", "0.03"),
+        ("COUNT(NULLIF(CAST(_1 AS DECIMAL) * 3, 0.3))", "1"),
+    ],
+)
+def test_decimal_arithmetic_is_exact(column: str, result: str) -> None:
+    body, sql = b"0.1,12345678901234567890.01\n0.2,12345678901234567890.01\n", f"SELECT {column} FROM S3Object"
+    assert select(sql, body, {"CSV": {}}) == f"{result}\n"
+    assert select(sql, body, {"CSV": {}}, OutputSerialization={"JSON": {}}) == f'{{"_1":{result}}}\n'
+
+
+@given(st.text("ab%_", max_size=8), st.text("ab", max_size=8))
+def test_like_matches_as_in_sqlite(like: str, value: str) -> None:
+    [(matches,)] = apsw.Connection(":memory:").execute("SELECT ? LIKE ?", (value, like))
+    assert bool(select(f"SELECT 1 FROM S3Object WHERE '{value}' LIKE '{like}'", b"a", {"CSV": {}})) == matches
+
+
+def test_like_can_backtrack_to_only_one_of_its_wildcards() -> None:
+    assert re.sub(r"\(\?>.*?\)", "", expressions._pattern("%a" * 20 + "%b", "").pattern) == ".*b"
+
+
+@pytest.mark.parametrize(
+    "form", ["({} BETWEEN 1 AND 2)", "({} IN (1, 2))", "NULLIF({}, 2)", "CASE {} WHEN 2 THEN 2 WHEN 1 THEN 1 END"]
+)
+def test_a_nested_operand_is_evaluated_once(form: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(expressions, "member", member := Mock(wraps=values.member))
+    column = reduce(lambda inner, _: form.format(inner), range(5), "_1")
+    assert not select(f"SELECT {column} FROM S3Object", b"1", {"CSV": {}}).startswith("error")
+    assert member.call_count == 1
 
 
 def test_adjacent_scan_ranges_have_each_record_once() -> None:

@@ -5,6 +5,7 @@ never change, their cache needs no invalidation.
 """
 
 import asyncio
+import sys
 import zlib
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
@@ -40,6 +41,9 @@ class VolumeStore(Protocol):
         If the value still has the tag of `known`, return the object `known` itself.
         """
 
+    async def read(self, path: str, span: range) -> bytes | None:
+        """Return a range of a path's current value, cut off at the value's end, or None if the path has no value."""
+
     async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
         """Write a value durably if the path's current tag is `expected`, and return whether the value was written.
 
@@ -68,6 +72,10 @@ class ReadCache(Generic[Value]):
         self._values: OrderedDict[str, Value] = OrderedDict()
         self._loading: dict[str, asyncio.Task[Value]] = {}
         self.size_bytes = self.hits = self.misses = 0
+
+    def __contains__(self, name: str) -> bool:
+        """Return whether the value of a name is cached, or is being loaded."""
+        return name in self._values or name in self._loading
 
     async def get(self, name: str, load: Callable[[str], Coroutine[Any, Any, Value]]) -> Value:
         """Return the cached value of a name, or else load it with `load(name)` and cache it.
@@ -98,6 +106,8 @@ class ReadCache(Generic[Value]):
 
 
 MIB: Final = 1024 * 1024
+PIECE_BYTES: Final = 64 * 1024
+"""The unit in which extents are read. The node verifies blocks of this size, so less would cost as much."""
 ENTRY_BYTES: Final = 320
 """The memory that one run or child of a decoded page takes."""
 
@@ -200,12 +210,12 @@ class VolumeObjects:
         self.home = home
         self._prefix = f"{VOLUME_OBJECTS_START}{home.family}/"
 
-    async def get(self, name: str) -> bytes:
-        """Read an object from the cluster, bypassing the cache. Raises ChecksumMismatch if the object is missing."""
-        found = await self.backing.store.get(self._prefix + name)
+    async def get(self, name: str, span: range = range(sys.maxsize)) -> bytes:
+        """Read an object or a range of it, bypassing the cache. Raises ChecksumMismatch if the object is missing."""
+        found = await self.backing.store.read(self._prefix + name, span)
         if found is None:
             raise ChecksumMismatch(f"the object {name} of a volume is gone; was the volume or its snapshot deleted?")
-        return found.body
+        return found
 
     async def put(self, seq: int, body: bytes) -> str:
         """Store a new object for the volume's state after the journal record `seq`, and return its unique name."""
@@ -240,10 +250,15 @@ class VolumeObjects:
             by_extent.setdefault(run.extent, []).append(run)
 
         async def of(name: str) -> list[BlockRun]:
-            extent = await self.extent(name)
+            own = by_extent[name]
+            at, content = await self._pieces(
+                name, min(run.offset for run in own), max(run.offset + run.size_bytes for run in own)
+            )
             return [
-                BlockRun(run.start, run.end, extent[run.offset : run.offset + run.size_bytes], stamp=run.stamp)
-                for run in by_extent[name]
+                BlockRun(
+                    run.start, run.end, content[run.offset - at : run.offset - at + run.size_bytes], stamp=run.stamp
+                )
+                for run in own
             ]
 
         return by_extent.pop("", []) + [run for some in await each(of, list(by_extent)) for run in some]
@@ -263,6 +278,14 @@ class VolumeObjects:
         groups = list(_groups((run for run in runs if run.content), self.home.layout.extent_bytes))
         packed = [run for group in await each(store, groups) for run in group]
         return sorted([*packed, *(run for run in runs if not run.content)], key=lambda run: run.start)
+
+    async def _pieces(self, name: str, start: int, stop: int) -> tuple[int, bytes]:
+        """Return a range of an extent that includes [start, stop), and its offset, from the cache if possible."""
+        size_bytes, cache = origin_of(name).size_bytes, self.backing.extents
+        span = range(start - start % PIECE_BYTES, min(stop + -stop % PIECE_BYTES, size_bytes))
+        if name in cache or 2 * len(span) > size_bytes:
+            return 0, await self.extent(name)
+        return span.start, await cache.get(f"{name} {span.start} {span.stop}", lambda _: self.get(name, span))
 
     async def _load_page(self, name: str) -> MapPage:
         return msgspec.msgpack.decode(zlib.decompress(await self.get(name)), type=MapPage)

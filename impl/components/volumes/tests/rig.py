@@ -25,11 +25,18 @@ class MemoryStore:
 
     def __init__(self, registers: dict[str, TaggedValue]) -> None:
         self.registers = registers
+        self.read_bytes = 0
         self.before: Callable[[str, str], Awaitable[object]] = lambda verb, path: asyncio.sleep(0)
 
     async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
         await self.before("get", path)
         return self.registers.get(path)
+
+    async def read(self, path: str, span: range) -> bytes | None:
+        if (found := await self.get(path)) is None:
+            return None
+        self.read_bytes += len(content := found.body[span.start : span.stop])
+        return content
 
     async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
         await self.before("put", path)

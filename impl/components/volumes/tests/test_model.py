@@ -99,7 +99,7 @@ def test_every_export_has_its_bytes_and_nothing_is_left_after_all_are_deleted(
 ) -> None:
     async def check() -> None:
         model = Model()
-        await model.rig.operations.create("v", SIZE, TINY)
+        await model.rig.operations.create("v", SIZE, TINY, write_through=False)
         for number, (kind, choice, *edges) in enumerate(steps, 1):
             await model.step(number, kind, choice, *sorted(edges))
             await model.rig.collector.collect()
@@ -134,7 +134,7 @@ async def crashes_of(pattern: list[tuple[int, int, int] | None]) -> int:
         if verb == "put":
             crashes.append((rig.after_crash(), images[flushed:]))
 
-    await rig.operations.create("v", SIZE, TINY)
+    await rig.operations.create("v", SIZE, TINY, write_through=False)
     async with rig.open() as disk:
         await disk.write(0, images[0], is_durable=True)
         rig.store.before = crash

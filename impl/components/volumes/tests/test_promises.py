@@ -1,6 +1,7 @@
 """Fencing, limits, space and races, one scenario each; and the defects that earlier block stores have had."""
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -12,16 +13,16 @@ from impl.components.volumes.disk import VolumeDevice
 from impl.components.volumes.errors import VolumeConflict, VolumeDenied, VolumeLost
 from impl.components.volumes.gateway import LINGER_S
 from impl.components.volumes.log.journal import Journal
-from impl.components.volumes.log.objects import MIB
+from impl.components.volumes.log.objects import MIB, PIECE_BYTES
 from impl.components.volumes.tests.rig import SECTOR, SIZE, TINY, Rig, filled
 
 
 def scenario(test: Callable[[Rig, VolumeDevice], Awaitable[None]]) -> Callable[[], None]:
-    """Decorate a test so that it runs with an open volume that is filled with ones and checkpointed."""
+    """Decorate a test so that it runs with an open volume that has a write cache, and a checkpoint of ones."""
 
     async def run() -> None:
         rig = Rig()
-        await rig.operations.create("v", SIZE, TINY)
+        await rig.operations.create("v", SIZE, TINY, write_through=False)
         async with rig.open(client="chap:alice") as disk, asyncio.timeout(60):
             await disk.write(0, filled(1))
             await disk.writer.checkpoint()
@@ -254,6 +255,25 @@ def test_discards_free_space_by_themselves_and_an_idle_volume_is_detached() -> N
         await rig.clock.sleep(LINGER_S)
         await inspect(rig)
         assert (await rig.catalog.read())["v"].holder is None
+
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize(("start", "pieces"), [(5 * PIECE_BYTES, 1), (PIECE_BYTES - SECTOR, 2), (MIB - SECTOR, 2)])
+def test_a_small_read_fetches_only_the_pieces_that_it_touches_and_only_once(start: int, pieces: int) -> None:
+    async def check() -> None:
+        writer, content = Rig(), random.Random(1).randbytes(2 * MIB)
+        await writer.operations.create("v", 4 * MIB)
+        async with writer.open() as disk:
+            await disk.write(0, content, is_durable=True)
+            await disk.writer.checkpoint()
+        rig = Rig(writer.registers, "n2", cache_bytes=10 * MIB)
+        async with rig.open() as disk:
+            await disk.allocated(0, len(content))  # loads the map
+            rig.store.read_bytes = 0
+            for _ in range(2):
+                assert await disk.read(start, start + 4096) == content[start : start + 4096]
+            assert rig.store.read_bytes == pieces * PIECE_BYTES
 
     asyncio.run(check())
 

@@ -8,6 +8,7 @@ import pytest
 from impl.base.errors import OriginRefused, OriginUnusable
 from impl.origin.bucket import fence
 from impl.origin.bucket.tests.rig import Clock
+from impl.origin.client.link import OriginLink
 from impl.tracing.tracer import NoTrace
 
 
@@ -20,10 +21,11 @@ def test_only_a_denied_read_of_the_fence_names_the_permissions(
     error = OriginRefused("refused")
     error.reply = Mock(status=status, code=code)
     bucket = Mock(get=AsyncMock(side_effect=error))
-    inspection = fence.Inspection(Mock(counter=AsyncMock(return_value=0)), "key", lambda: 10, lambda: True, "n1")
+    records = Mock(counter=AsyncMock(return_value=0))
+    inspection = fence.Inspection(records, "key", lambda: 10, OriginLink(Clock()), lambda: True, "n1", AsyncMock())
     unread = fence.OriginFence(bucket, "", AsyncMock(), Clock(), lease_s=1, inspection=inspection, tracer=NoTrace())
     monkeypatch.setattr(fence, "log", log := Mock())
     with pytest.raises(OriginUnusable):
-        asyncio.run(unread.await_inspection())
+        asyncio.run(unread.admit())
     for text in (unread.read_failure, log.warning.call_args.kwargs["reason"]):
         assert ("s3:GetObject" in text) == ("s3:ListBucket" in text) == (code == "AccessDenied")

@@ -269,10 +269,11 @@ class CacheLimit(Job):
 
     def _changed(self, path: str, before: Register, after: Register) -> None:
         self._rows.changed(path, after)
-        if before.head is not None and before.head.parts and before.generation != after.generation:
-            kept = {ref for version in after.head.versions for ref in version.parts} if after.head else set()
+        if (head := before.head) is not None and (head.kept or (head.parts and before.generation != after.generation)):
+            named = {ref for body in after.head.bodies for ref in body.parts} if after.head else set()
             slot = self._context.topology.locate(path)[0]
-            gone = [(slot, ref.digest) for ref in replicated(before.head.parts) if ref not in kept]
+            had = (ref for each in (*head.kept, head) for ref in replicated(each.parts))
+            gone = [(slot, ref.digest) for ref in had if ref not in named]
             self._context.parts.uses.replaced(gone, self._clock.monotonic_s())
 
     def _is_first(self, path: str) -> bool:

@@ -316,4 +316,4 @@ def _paths_of(candidates: Iterable[_Candidate], size_bytes: int) -> set[str]:
 
 
 def _of_older(slot: int, head: Head) -> set[Part]:
-    return {(slot, ref.digest) for version in head.older for ref in version.parts}
+    return {(slot, ref.digest) for body in head.bodies[: len(head.kept) + len(head.older)] for ref in body.parts}

@@ -4,6 +4,9 @@ Both are changes of the register, so they free space on all replicas. A body bec
 has, in the same generation; from then on it is like any evicted part (spec: Evict of Tiering.tla). A register becomes a
 tombstone that does not hide the origin's object, and is collected at once (spec: Forget of Lookup.tla).
 
+A register is the only record of its write ids. It is therefore kept for as long after its last write as a tombstone
+is, `healing.tombstone_grace_s`, so that a retry within that time is recognised.
+
 Each kind has a hand that goes round the paths, as in CLOCK, and stops as soon as enough is freed. It needs no reference
 bits: what is read again returns to the page cache, which knows what is popular.
 """
@@ -112,9 +115,10 @@ class RowEvictor:
     def changed(self, path: str, register: Register) -> None:
         """Start or cancel the timer after which a register may be evicted. Call this after each change to it.
 
-        The timer starts when the head is finalized, which means that no older request can still reach the origin.
+        The timer starts when the head is finalized, which means that no older request can still reach the origin,
+        and its write ids may be forgotten.
         """
-        if register.head is None or not _is_final(register):
+        if register.head is None or not _is_final(register) or self._may_be_retried(register.head):
             self._final_since.pop(path, None)
         elif (known := self._final_since.get(path)) is None or known[0] != register.generation:
             self._final_since.pop(path, None)
@@ -209,6 +213,14 @@ class RowEvictor:
         requests_s = settings.lookup_lifetime_s + (0 if is_harmless else settings.request_lifetime_s)
         wait_s = max(requests_s, tier.list_lifetime_s(settings))
         return self._context.clock.monotonic_s() - self._final_since[path][1] >= wait_s
+
+    def _may_be_retried(self, head: Head) -> bool:
+        """Return whether a head has the id of a client's write, and was written within the window for retries.
+
+        The wall clock is used because timers are few, and begin again at each start.
+        """
+        window_ms = 1000 * self._context.settings.healing.tombstone_grace_s
+        return head.write_ids is not None and self._context.clock.now_ms() - head.recent[-1].at_ms < window_ms
 
     def _comes_back(self, path: str, head: Head) -> bool:
         """Return whether a lookup would recreate this head from the object that was shipped or imported."""

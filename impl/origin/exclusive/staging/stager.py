@@ -37,6 +37,7 @@ from impl.origin.exclusive.staging.window import PartWindow
 from impl.origin.exclusive.tier import OriginTier
 from impl.protocol import events
 from impl.protocol.lineage import COMPLETE, own_operations
+from impl.protocol.order import due
 from impl.protocol.tiering import write_of
 from impl.protocol.versions import position_in, position_of
 
@@ -192,7 +193,7 @@ class Stager:
                 continue
             with suppress(AmberioError):  # a failure of one path must not block the others
                 head = await self._reader.head(upload.path)
-                if idle_ms > IDLE_MS_MAX or await self._is_outdated(upload, head):
+                if idle_ms > IDLE_MS_MAX or await self._is_outdated(upload, head and due(head)):
                     await self.abort(upload)
 
     async def _is_outdated(self, upload: StagedUpload, head: Head | None) -> bool:

@@ -34,6 +34,7 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.replica.records import OriginRecords
 from impl.node.versions.reading import versions_of
+from impl.origin.exclusive.order.barriers import BehindQuarantine, HeldBack
 from impl.origin.exclusive.overlay import unaddressable_paths
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tiering import Tiering
@@ -105,6 +106,10 @@ class Transferrer:
             return False
         return bool((await tier.origin_bucket.sample(tier.key_of(f"{bucket}/"))).objects)
 
+    async def why_late(self) -> str | None:
+        """Return why a late request may still undo a shipment, or None if none can."""
+        return await self._tiering.running.why_late()
+
     async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> TransferStep:
         """Bring the next page of a bucket's paths to where its origin's record says that they belong.
 
@@ -117,8 +122,8 @@ class Transferrer:
 
         Raises:
             NoQuorum, OriginUnavailable, OriginThrottled: A failure concerns all paths.
-            Overloaded: A path cannot be flushed now, so the client must repeat the step. A transfer instead returns to
-                such a path in its next pass.
+            Overloaded: A path cannot be flushed now, or a late request could still undo its shipment, so the client
+                must repeat the step. A transfer instead returns to such a path in its next pass.
         """
         settings, prefix = self._context.settings, bucket and f"{bucket}/"
         rows, page = settings.advanced.job_page_rows, None
@@ -130,12 +135,7 @@ class Transferrer:
             page = await self._tiering.overlay.page(prefix, rows, after, True, False, is_abridged=True)
         page = page or await self._lister.page(prefix, rows, after, include_deleted=True)
         items = [(path, head) for path, head in page.items if await self._is_due(bucket, path, head, is_flush)]
-        paths = [path for path, _ in items]
-        if is_flush:
-            await self._tiering.running.await_older({path: head.generation for path, head in items})
-            failed = await self._for_each(paths, self._flush, raised=(*_OF_ALL, Overloaded))
-        else:
-            failed = await self._for_each(paths, self._transfer)
+        failed = await (self._flush_page(dict(items)) if is_flush else self._transfer_page(prefix, dict(items)))
         if is_version(prefix):
             return TransferStep(0, 0, {object_of(path): why for path, why in failed.items()}, page.next_after)
         if not is_flush:
@@ -157,6 +157,33 @@ class Transferrer:
         failed = await self._for_each(keys, partial(copies.supersede, bucket))
         following = STALE_RECORDS if with_records and start == STALE_OBJECTS else None
         return TransferStep(0, 0, failed, following if token is None else start + token)
+
+    async def _flush_page(self, heads: dict[str, Head]) -> dict[str, str]:
+        """Flush some paths, and return the failures. Raises Overloaded while a late request could undo the result."""
+        failed: dict[str, str] = {}
+        if not (late := await self._tiering.running.await_older(heads)):
+            failed = await self._for_each([*heads], partial(self._flush_in_order, {}), raised=(*_OF_ALL, Overloaded))
+            late = await self._tiering.running.await_older(heads)  # The flush may have abandoned a request itself.
+        if late:
+            raise Overloaded(next(iter(late.values())))
+        return failed
+
+    async def _transfer_page(self, prefix: str, heads: dict[str, Head]) -> dict[str, str]:
+        """Transfer some paths, and return the failures.
+
+        Nothing repairs an origin after its detachment. A path therefore stays with such an origin until it is shipped
+        and no late request can undo that.
+        """
+        route = await self.resolver.route(prefix.removeprefix(VERSIONS_START))
+        left = route.former.id if route.former and route.transfer in ("fetch", "leave") else None
+        leaving = {path: head for path, head in heads.items() if head.origin == left and not head.is_imported}
+        failed = await self._tiering.running.await_older(leaving)
+        failed |= await self._for_each(
+            [path for path in leaving if path not in failed],
+            lambda path: self._ship(path, leaving[path], checks_recent=True),
+        )
+        failed = await self._tiering.running.await_older(leaving) | failed
+        return failed | await self._for_each([path for path in heads if path not in failed], self._transfer)
 
     async def _for_each(
         self, paths: list[str], work: Callable[[str], Awaitable[None]], raised: tuple[type[AmberioError], ...] = _OF_ALL
@@ -202,6 +229,25 @@ class Transferrer:
         is_own = bool(head.version_ids) and not head.is_imported
         return is_default and (is_flush or (is_own and head.origin != route.origin_for(path, head.origin)))
 
+    async def _flush_in_order(self, retries: dict[str, asyncio.Event], path: str) -> None:
+        """Flush a path. A quarantined object that it waits for is retried first, once for all paths of the step."""
+        passed: set[str] = set()
+        while True:
+            try:
+                return await self._flush(path)
+            except BehindQuarantine as behind:
+                if behind.quarantined in passed:
+                    raise
+                passed.add(first := behind.quarantined)
+            if first not in retries:
+                retries[first] = asyncio.Event()
+                try:
+                    with suppress(AmberioError):  # Its own flush reports that.
+                        await self._tiering.refusals.retry(first, may_wait=False)
+                finally:
+                    retries[first].set()
+            await retries[first].wait()
+
     async def _flush(self, path: str) -> None:
         if (head := await self._reader.head(path)) is None:
             return
@@ -227,9 +273,10 @@ class Transferrer:
                 continue
             if head.deleted or head.origin == route.origin_for(path, head.origin):
                 await self._tiering.queue_versions(path, head)
-                await self._ship(path, head)
-                if head.origin and not head.is_imported:
-                    await self._tiering.verify(path, head.generation)
+                with suppress(HeldBack):  # It stays queued. Deletions wait for the end of an attachment.
+                    await self._ship(path, head, may_wait=route.transfer != "attach")
+                    if head.origin and not head.is_imported:
+                        await self._tiering.verify(path, head.generation)
                 return
             await self._relocate(path, head, route)
         raise Overloaded(f"{path!r} is changing too often; slow down")
@@ -291,17 +338,17 @@ class Transferrer:
             raise Overloaded("it is shipped, and leaves the cluster once archive.request_lifetime_s has passed")
         return await self._tiering.is_held(path, head)
 
-    async def _ship(self, path: str, head: Head, *, checks_recent: bool = False) -> None:
+    async def _ship(self, path: str, head: Head, *, checks_recent: bool = False, may_wait: bool = True) -> None:
         """Ship a head that has an origin, unless it is recorded as shipped.
 
         If `checks_recent` is true, a shipment that is not finalized is probed again, because a late request may have
-        undone it.
+        undone it. `may_wait` is as in `OriginQuarantine.retry`.
         """
         await self._tiering.await_other_node(path, head)
         register = await self._context.store.registers.read_or_bypass(path)
         if head.origin and (register.archived < head.generation or (checks_recent and not register.is_finalized)):
             with suppress(NeverWritten):  # its tombstone was collected meanwhile
-                await self._tiering.refusals.retry(path)
+                await self._tiering.refusals.retry(path, may_wait=may_wait)
 
     async def _remove(self, path: str, head: Head) -> None:
         """Delete an object from the cluster alone, unless it has been written since. Raises Locked."""

@@ -1,8 +1,8 @@
 """Locks and deletes the native versions of an origin that has versioning (impl/origin/bucket/native.py).
 
-Such an origin keeps each ordinary object that a shipment replaces. So a version's record *links* to the native version
-under its key, which gets its lock, and a large body needs no other copy. A link does not change while its record has
-the same version. Each method raises what OriginBucket does.
+A lifecycle rule can expire the origin's noncurrent versions at any time, so a version's record and body are current
+objects there, and get its lock. The ordinary objects that shipments replace are only duplicates. The exception is a
+native version to which a release before 1.5 has *linked* a record (../links.py), and which is deleted with that record.
 """
 
 from contextlib import suppress
@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 
 from impl.base.environment import Clock
-from impl.base.errors import Fenced, NotAtOrigin, OriginDenied, OriginRefused, OriginUnusable
+from impl.base.errors import Fenced, NotAtOrigin, OriginRefused, OriginUnusable
 from impl.base.model import Head, object_of, version_path
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import OriginObject
@@ -27,7 +27,7 @@ log = structlog.get_logger(__name__)
 
 
 class NativeVersions:
-    """The component that links to, locks and deletes the versions that an origin's own versioning keeps.
+    """The component that locks and deletes the versions that an origin's own versioning keeps.
 
     Unless a method says otherwise, `path` and `head` are those of a version's register. Each method may raise
     OriginError.
@@ -36,28 +36,6 @@ class NativeVersions:
     def __init__(self, site: str, clock: Clock) -> None:
         self._site = site
         self._clock = clock
-
-    async def new_link(self, tier: OriginTier, path: str, head: Head) -> str:
-        """Return the origin's own version id to which a version's record should link, or "" if there is none.
-
-        A link requires that the ordinary object holds this very version now. For a large body, the origin must also
-        keep old versions and let the cluster read them.
-        """
-        is_separate = records.is_separate(head.stored_bytes)
-        if records.record_of(path, head).marker or not await tier.links(head):
-            return ""
-        if (about := await tier.find(tier.key_of(object_of(path)))) is None or not about.version:
-            return ""
-        seen = labels.seen(about, self._site)
-        if not seen.labelled or seen.name != records.name_of(head):
-            return ""
-        if is_separate:
-            try:
-                await tier.origin_bucket.head(about.key, about.version)
-            except OriginDenied:  # reading a native version needs a permission of its own
-                return ""
-            await tier.monitor.note_link()
-        return about.version
 
     async def lock_for(self, tier: OriginTier, head: Head) -> ObjectLock:
         """Return the retention and legal hold to set on a version at the origin, or NO_LOCK if there are none.
@@ -68,19 +46,13 @@ class NativeVersions:
             return NO_LOCK
         return binding(lock, self._clock.now_ms() + RETENTION_MS_MIN)
 
-    async def lock_body(self, tier: OriginTier, path: str, head: Head, link: str) -> None:
-        """Apply a version's retention and legal hold to the object that holds its body at the origin.
-
-        That object is the origin's own version `link`, or the separate body if `link` is "". A retention is never
-        shortened.
-        """
+    async def lock_body(self, tier: OriginTier, path: str, head: Head) -> None:
+        """Apply a version's retention and legal hold to its separate body, if it has one. No retention is shortened."""
         ours, native = await self.lock_for(tier, head), tier.origin_bucket.native
-        if native is None or ours == NO_LOCK or not (link or records.is_separate(head.stored_bytes)):
+        if native is None or ours == NO_LOCK or not records.is_separate(head.stored_bytes):
             return
-        if (
-            about := await tier.find(tier.key_of(object_of(path)) if link else tier.body_key(path, head), link)
-        ) is None:
-            return  # the record has a small body, and so the origin may let its object expire
+        if (about := await tier.find(tier.body_key(path, head))) is None:
+            return
         if retention := extended(theirs := binding(about.lock, self._clock.now_ms()), ours):
             changes_mode = theirs.mode not in (None, retention.mode)  # even a stricter one needs a bypass
             await native.put_retention(about.key, about.version, retention, changes_mode)
@@ -90,8 +62,7 @@ class NativeVersions:
     async def delete_duplicate(self, tier: OriginTier, path: str, replaced: Seen) -> None:
         """Delete the origin's own version that a shipment of the object `path` has replaced, if it is redundant.
 
-        It is redundant if the version's record does not link to it. Such duplicates arise because any change of a key
-        ships its current version again, while the record keeps its first link.
+        It is redundant if the version has a record, and that record does not link to it.
         """
         if not (replaced.labelled and replaced.name and replaced.native and tier.origin_bucket.native):
             return

@@ -8,12 +8,11 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Protocol
 
-from impl.base.errors import ChecksumMismatch, OriginConflict, OriginRefused
+from impl.base.errors import ChecksumMismatch
 from impl.base.model import NULL_VERSION, Head, object_of, version_id_of, version_path
 from impl.node.coordinator.reader import Reader
 from impl.origin.exclusive.assigner import Assigner
-from impl.origin.exclusive.resolver import Resolver
-from impl.protocol.versions import has_history, position_of
+from impl.protocol.versions import position_of
 
 FlushAll = Callable[[str, Head], Awaitable[None]]
 """A function that writes all versions of a path's head to their own registers; see `Flusher.flush_all`."""
@@ -33,42 +32,25 @@ class ShipmentOrder:
     Each method may raise the errors of `Flusher.flush_all` and `Shipper.ship`.
     """
 
-    def __init__(
-        self, shipper: Shipping, resolver: Resolver, assigner: Assigner, reader: Reader, flush_all: FlushAll
-    ) -> None:
+    def __init__(self, shipper: Shipping, assigner: Assigner, reader: Reader, flush_all: FlushAll) -> None:
         self._shipper = shipper
-        self._resolver = resolver
         self._assigner = assigner
         self._reader = reader
         self.flush_all = flush_all
 
-    async def before_object(self, path: str, head: Head, may_send: bool) -> None:
-        """Queue all versions of a chosen head, and ship the records that must precede its ordinary object.
+    async def before_object(self, path: str, current: Head, head: Head, may_send: bool) -> None:
+        """Queue all versions of the chosen head `current`, and ship the records that must precede `head` as an object.
 
-        Those are the records of the null version and, unless `is_object_first` holds, of the current version. If
-        `may_send` is false, the versions are only queued.
+        `head` is the chosen head, or one that it keeps. The records are those of the null version and of the
+        version in `head`. If `may_send` is false, the versions are only queued.
         """
-        await self.flush_all(path, head)
-        if not may_send:
+        await self.flush_all(path, current)
+        if not may_send or (head.version == NULL_VERSION and current.kept):  # The null version may be a later one.
             return
         if head.version != NULL_VERSION:
-            await self._ship_null(path, head)
-        if head.version_ids and not await self.is_object_first(path, head):
+            await self._ship_null(path, current, head.version)
+        if head.version_ids:
             await self._ship(path, head, head.version)
-
-    async def after_object(self, path: str, head: Head) -> None:
-        """Ship the current version's record if it had to wait for the ordinary object, which has just been shipped.
-
-        The record links to that object, and so must be written before the object is replaced.
-        """
-        if has_history(head) and await self.is_object_first(path, head):
-            await self._ship(path, head, head.version)
-
-    async def is_object_first(self, path: str, head: Head) -> bool:
-        """Return whether a head's ordinary object must precede its version's record, because the record links to it."""
-        if head.deleted or (tier := await self._resolver.find(path, head)) is None:
-            return False
-        return await tier.links(head)
 
     async def before_record(self, name: str) -> bool:
         """Ship the object and the other versions that must reach the origin before the version register `name`.
@@ -83,17 +65,15 @@ class ShipmentOrder:
                 await self._shipper.ship(path, trusts_record=True)
                 await self._ship(path, head, head.version)
             return True
-        if head is not None and head.version == version_id_of(name) and await self.is_object_first(path, head):
-            with suppress(OriginConflict, OriginRefused):  # the record can do without it
-                await self._shipper.ship(path, trusts_record=True)
         if head is not None and version_id_of(name) != NULL_VERSION:
             if head.index and any(entry.id == NULL_VERSION for entry in head.index.pending):
                 await self.flush_all(path, head)
-            await self._ship_null(path, head)
+            await self._ship_null(path, head, version_id_of(name))
         return False
 
-    async def _ship_null(self, path: str, head: Head) -> None:
-        if position_of(head, NULL_VERSION):
+    async def _ship_null(self, path: str, head: Head, before: int) -> None:
+        """Ship the null version's record if it is older than the version `before`. A later one must wait its turn."""
+        if 0 < position_of(head, NULL_VERSION) < before:
             with suppress(ChecksumMismatch):  # its body is lost, and must not hold up the others
                 await self._ship(path, head, NULL_VERSION)
 

@@ -19,7 +19,6 @@ from impl.origin.bucket.interface import ALWAYS
 from impl.origin.exclusive.staging.stager import Stager, UploadLost, needs_staging
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.versions.native import NativeVersions
-from impl.protocol.lineage import is_first
 from impl.protocol.tiering import Seen
 
 UPLOADS_MAX: Final = 4
@@ -42,19 +41,19 @@ class RecordStore:
         self._stager = stager
 
     async def put_record(
-        self, tier: OriginTier, path: str, head: Head, seen: Seen, link: str, ship: str, *, signature: str
+        self, tier: OriginTier, path: str, head: Head, seen: Seen, ship: str, *, signature: str
     ) -> None:
         """Write a version's record to the origin, and lock its body there if necessary (spec: ShipRecord).
 
+        `put_body` must be called first.
+
         Args:
             seen: The result of the probe of the record's key. OriginChanged is raised if it no longer holds.
-            link: The result of `put_body`, which must be called first.
             ship: The id of the Ship trace event.
             signature: The signature of the record, or "" if the version has no ACL or lock.
         """
-        if link and seen.name == records.name_of(head) and seen.link != link:
-            link = seen.link  # another node was first, and ours may be deleted as a duplicate
-        await self._native.lock_body(tier, path, head, link)
+        link = seen.link if seen.name == records.name_of(head) else ""  # The linked version is deleted with the record.
+        await self._native.lock_body(tier, path, head)
         key, is_separate = tier.key_of(path), records.is_separate(head.stored_bytes)
         body = b"" if is_separate else await self._stager.read(path, head, range(head.stored_bytes))
         await tier.origin_bucket.put(
@@ -70,23 +69,19 @@ class RecordStore:
         """Return whether the origin has a version's body, assuming that it has the record, which holds a small body."""
         return not records.is_separate(head.stored_bytes) or await tier.separate_body(path, head) is not None
 
-    async def put_body(self, tier: OriginTier, path: str, head: Head) -> str:
-        """Make sure that the origin has a version's large body, before its record is written (spec: ShipBody).
+    async def put_body(self, tier: OriginTier, path: str, head: Head) -> None:
+        """Make sure that a version's large body is a separate object, before its record is written (spec: ShipBody).
 
-        Returns the origin's own version id to which the record should link, or "". A linked body is not sent again, and
-        a small body is sent later within its record.
+        A small body is sent later within its record.
         """
-        is_separate = records.is_separate(head.stored_bytes)
-        if is_separate and (found := await tier.separate_body(path, head)):
-            return found.version
-        may_have_record = (await tier.monitor.features()).has_versioning and (head.origin_etag or not is_first(head))
-        if not may_have_record or (link := await tier.link_of(path, records.name_of(head))) is None:
-            link = await self._native.new_link(tier, path, head)
-        elif is_separate:
-            link = ""  # what it has linked to is lost
-        if not link:
+        if records.is_separate(head.stored_bytes) and await tier.own_body(path, head) is None:
             await self.send_body(tier, path, head)
-        return link
+
+    async def copy_linked(self, tier: OriginTier, path: str, head: Head) -> None:
+        """Give a version's large body a separate object with its lock, if the version's record has a link."""
+        if records.is_separate(head.stored_bytes) and await tier.link_of(path, records.name_of(head)):
+            await self.put_body(tier, path, head)
+            await self._native.lock_body(tier, path, head)
 
     async def send_body(self, tier: OriginTier, path: str, head: Head) -> None:
         """Write a version's large body to the origin as a separate object. Do nothing for a small body.
@@ -117,7 +112,7 @@ class RecordStore:
         Call this only once no older request can arrive, because such a request may set a hold again or need a body.
         """
         if not head.deleted and (await self._native.lock_for(tier, head)).hold:
-            await self._native.lock_body(tier, path, head, await tier.link_of(path, records.name_of(head)) or "")
+            await self._native.lock_body(tier, path, head)
         await self._delete_former(tier, path, head)
 
     async def _delete_former(self, tier: OriginTier, path: str, head: Head) -> None:

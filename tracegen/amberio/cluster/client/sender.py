@@ -103,7 +103,7 @@ class Sender:
         """Send a request once without adding credentials, and return the response.
 
         Raises:
-            Unavailable: There was no response, or its status is 503 or 507.
+            Unavailable: There was no response, its status is 503 or 507, or a change of settings is not saved yet.
         """
         content = body if body or method in ("PUT", "POST") else None
         try:
@@ -111,7 +111,7 @@ class Sender:
                 response = await connection.request(method, target, [*headers.items()], content, self.timeout_s)
         except (Lost, NotSent) as error:
             raise Unavailable(str(error), is_unknown=isinstance(error, Lost)) from None
-        if response.status in (503, 507):
+        if response.status in (503, 507) or (response.status == 424 and b"NotSaved" in response.body):
             is_unknown = response.headers.get(b"x-amberio-outcome") == b"unknown"
             raise Unavailable(f"{response.status} {response.body[:400]!r}", response, is_unknown=is_unknown)
         return response

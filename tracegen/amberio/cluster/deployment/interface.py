@@ -113,6 +113,10 @@ class Deployment(ABC):
         """Erase the external log of the log tier, such as etcd. All nodes must be stopped."""
 
     @abstractmethod
+    def delete_hot_tier(self, node: str) -> None:
+        """Delete a stopped node's local files of the log tier, as an operator does who gives the log up."""
+
+    @abstractmethod
     async def reseed_log(self) -> None:
         """Reinitialise the log tier's erased log from the origin, as `amberio log reseed` does."""
 
@@ -142,6 +146,13 @@ class Deployment(ABC):
         All disks must be empty. The change takes effect at the next `configure`. Only the simulator supports this.
         """
         raise NotImplementedError("only the simulator can change the founders")
+
+    def declare_new(self, node: str) -> str:
+        """Initialise a stopped node's disks as `amberio start --init` does. Return the refusal, or "" on success.
+
+        Only the simulator supports this.
+        """
+        raise NotImplementedError("only the simulator can declare disks new")
 
     async def send_to_origin(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
         """Send a request directly to the simulated S3 origin, with the origin's access key, and return the response."""

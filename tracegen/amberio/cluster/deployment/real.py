@@ -3,6 +3,7 @@
 import asyncio
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -89,13 +90,18 @@ class RealDeployment(Deployment):
     async def lose_log(self) -> None:
         await self.log.lose_data()
 
+    def delete_hot_tier(self, node: str) -> None:
+        data = self.cluster.system.cluster[node].data
+        for directory in (*data.glob("hot"), *data.glob("*/hot")):
+            shutil.rmtree(directory)
+
     async def reseed_log(self) -> None:
         await self._amberio(self.cluster.nodes[0], "log", "reseed")
 
     async def _amberio(self, node: str, *arguments: str | Path) -> None:
         """Run an `amberio` command locally with a node's configuration, and raise `BrokenPromise` if it fails."""
         config = self.cluster.system.cluster[node].home / "config.yaml"
-        command = [sys.executable, "-m", "impl.server", *arguments, "--json", "--config", config]
+        command = [sys.executable, "-P", "-m", "impl.server", *arguments, "--json", "--config", config]
         ended = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
         output = ended.stderr or ended.stdout
         expect(f"the exit code of `amberio {arguments[0]}`, which says {output!r},", ended.returncode, 0)

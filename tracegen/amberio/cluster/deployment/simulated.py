@@ -151,6 +151,9 @@ class SimDeployment(Deployment):
         self.cluster.reshape(self.shape)
         self.traces.founders = self.shape.founders
 
+    def declare_new(self, node: str) -> str:
+        return self.cluster.sim_node(node).command(initialise)
+
     def watch_holds(self, on_hold: Callable[[str, str], None]) -> None:
         self.cluster.triggers.on_hold = lambda event: on_hold(event.node, event.path or "")
 
@@ -185,6 +188,9 @@ class SimDeployment(Deployment):
 
     async def lose_log(self) -> None:
         self.tiers.lose_log()
+
+    def delete_hot_tier(self, node: str) -> None:
+        self.tiers.lose_hot_tier(node)
 
     async def reseed_log(self) -> None:
         await self.tiers.reseed_log()
@@ -242,10 +248,6 @@ class SimDeployment(Deployment):
         await super().lose_disk(node)
 
     # -- what only the simulator can do
-
-    def declare_new(self, node: str) -> str:
-        """Initialise a stopped node's disks as `amberio start --init` does. Return the refusal, or "" on success."""
-        return self.cluster.sim_node(node).command(initialise)
 
     def declare_restored(self, node: str) -> str:
         """Make a stopped node accept its restored disks, as `amberio start --restored` does.

@@ -234,7 +234,7 @@ class ProxiedOrigin:
         except (Lost, NotSent) as error:
             raise HarnessError(f"the origin's server does not answer: {error}{self._last_lines()}") from error
         if response.status != 200 and not (may_be_gone and response.status == 404):
-            reason = response.body[:200].decode("utf-8", "replace")
+            reason = response.body[:200].decode("utf-8", "backslashreplace")
             method = "GET" if put is None else "PUT"
             raise HarnessError(f"the origin answers {response.status} to {method} {target}: {reason}")
         return response

@@ -43,7 +43,7 @@ class OriginBucket:
             with self._lock:  # nobody sees a change before it is logged
                 return list(self._moto(environ, start_response))
         # WSGI decodes the bytes of a path as Latin-1
-        path = environ["PATH_INFO"].encode("latin-1").decode("utf-8", "replace")
+        path = environ["PATH_INFO"].encode("latin-1").decode("utf-8", "backslashreplace")
         key = path.removeprefix(f"/{self._bucket}/")
         with self._lock:
             before = self._objects.get(key)

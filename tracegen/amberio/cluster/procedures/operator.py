@@ -332,4 +332,7 @@ class Operator:
         self.configure(
             {"site": {"epoch": deployment.recoveries, "url": url, "recovered_ms": int(1000 * deployment.now_s())}}
         )
-        await self.launch(*deployment.shape.founders)
+        first, *others = deployment.shape.founders
+        if deployment.shape.spares and not others:  # Its file lists the spares, for which it would wait.
+            expect(f"the refusal of --init on {first}", deployment.declare_new(first), "")
+        await self.launch(first, *others)

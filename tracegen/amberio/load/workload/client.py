@@ -1,6 +1,7 @@
 """The workload's client, which draws operations, executes them with retries, and records them."""
 
 import hashlib
+import math
 import random
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
@@ -64,6 +65,8 @@ class Shared:
     recorder: ObjectRecorder
     api: Api = field(default_factory=Native)
     window: Window = field(default_factory=Window)
+    replay_s: float = math.inf
+    """The age up to which nodes must recognize a write's id. It is finite if they may evict the path's register."""
     etags: dict[str, str] = field(default_factory=dict)
     generations: dict[str, int] = field(default_factory=dict)
     bodies: dict[str, tuple[str, int, int]] = field(default_factory=dict)
@@ -208,6 +211,7 @@ class ObjectClient:
             content = body(self._shared.seed, *(author or (self._name, self._count)), size_bytes)
         source, source_version = self._source_of_copy(intention) if kind == "copy" else (None, None)
         return Write(
+            begun_us=self._shared.recorder.clock.now_us(),
             op=self._count,
             kind=kind,
             path=path,
@@ -303,6 +307,8 @@ class ObjectClient:
         """Send a finished write again, as if its response was lost. The node must repeat the first response."""
         window = self._shared.window
         known = [write for write in self._finished if window.may_send_again(write.path, write.bound)]
+        since_us = self._shared.recorder.clock.now_us() - 1e6 * self._shared.replay_s
+        known = [write for write in known if write.begun_us >= since_us]
         if intention.listed:
             known = [write for write in known if write.op == intention.listed.again]
         if not known:

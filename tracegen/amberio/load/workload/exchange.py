@@ -213,7 +213,9 @@ def unexpected(response: Response, why: str) -> Result:
 
 
 def _describe(response: Response, why: str) -> str:
-    return " ".join((str(response.status), why, response.body[:200].decode("utf-8", "replace"))).replace("  ", " ")
+    return " ".join((str(response.status), why, response.body[:200].decode("utf-8", "backslashreplace"))).replace(
+        "  ", " "
+    )
 
 
 def content_type(of: str) -> str:
@@ -275,6 +277,7 @@ class Write:
         part_etags: The number and ETag of each part.
         used_id: An earlier write's id to send instead of `write_id`, imitating a client that reuses ids, or "".
         like: The client and number (`c/1`) of the operation whose body is repeated, or "" for a new body.
+        begun_us: The time of the run's clock at which the write was drawn.
     """
 
     op: int
@@ -295,6 +298,7 @@ class Write:
     part_etags: tuple[tuple[int, str], ...] = ()
     used_id: str = ""
     like: str = ""
+    begun_us: int = 0
 
     @property
     def sent_id(self) -> str:

@@ -20,7 +20,7 @@ PROBED_KEYS_MAX: Final = 6
 @rule("s3:CreateBucket")
 def create_bucket(request: Request) -> Document:
     principal, name = principal_of(request), request["Bucket"]
-    bucket = Bucket(name, principal.account, request.now())
+    bucket = access.new_bucket(name, principal.account, request.now())
     actions = ["s3:CreateBucket"]
     if request["ObjectOwnership"]:
         bucket.settings["ownershipControls"] = {"Rules": [request.given("ObjectOwnership")]}
@@ -31,7 +31,9 @@ def create_bucket(request: Request) -> Document:
     if tags := (request["CreateBucketConfiguration"] or {}).get("Tags"):
         bucket.settings["tagging"] = {tag["Key"]: tag["Value"] for tag in tags}
         actions += ["s3:TagResource"]
-    if grants := access.requested_grants(request, bucket, bucket.owner):
+    if grants := access.requested_grants(request, Bucket(name, bucket.owner, bucket.created), bucket.owner):
+        is_for_all = any(grantee in (access.ALL_USERS, access.AUTHENTICATED) for grantee, _ in grants)
+        request.check(not is_for_all, "400 InvalidBucketAclWithBlockPublicAccessError")
         bucket.grants = grants
         actions += ["s3:PutBucketAcl"]
     _check_ownership(request, bucket)

@@ -9,7 +9,7 @@ from tracegen.amberio.model.patterns import ANY, PRESENT, Including, OneOf
 from tracegen.amberio.model.policies import EXISTING_TAG
 from tracegen.amberio.model.principals import Principal, bind, bound, principal_of
 from tracegen.amberio.model.request import NOT_FOUND, Refusal, Request, rule
-from tracegen.amberio.model.steps import Caller, Document, Step
+from tracegen.amberio.model.steps import ANONYMOUS, Caller, Document, Step
 
 ICEBERG_ARN: Final = f"arn:aws:iceberg:::{WAREHOUSE}"
 FORBIDDEN: Final = "403 Forbidden"
@@ -76,8 +76,8 @@ class Named:
     @property
     def filters(self) -> list[Document]:
         """The data filters that restrict which rows and columns the principal sees."""
-        names = set() if self.is_owner else {self.principal.account}
-        return [each for each in self.levels[-1].filters if names & set(each["principals"])]
+        account, filters = self.principal.account, () if self.is_owner else self.levels[-1].filters
+        return [each for each in filters if account in (ANONYMOUS, *each["principals"])]
 
     @property
     def tags(self) -> Document:
@@ -107,6 +107,19 @@ class Named:
         """Return this object if the principal may perform all the catalog actions, or else end the rule with 403."""
         self.request.require(all(self.may(each.format(self.kind.title())) for each in actions), FORBIDDEN)
         return self
+
+    def unfiltered(self) -> "Named":
+        """Return this object, or end the rule with 403 if a data filter restricts the principal below this name."""
+        below = (name for name in self.request.state.lake.entries if not self.name or name.startswith(f"{self.name}."))
+        self.request.require(not any(replace(self, name=name).filters for name in below), FORBIDDEN)
+        return self
+
+    @property
+    def has_denials(self) -> bool:
+        """Whether a catalog policy at or above this name denies anything, or any policy denies the principal here."""
+        actions = (each for action, (_, right) in ACTIONS.items() for each in (f"iceberg:{action}", right))
+        effects = [each["Effect"] for document in self.policies for each in document["Statement"]]
+        return "Deny" in (*effects, *map(self.effect, actions))
 
     def use_files(self, action: str, *rights: str) -> bool:
         """Authorize a catalog action, and the S3 actions `rights` on the files of the table or view.
@@ -181,6 +194,8 @@ def put_setting(request: Request) -> None:
     level = named(request).authorized(action)
     if action == "PutLimits":
         replace(level, name="").authorized(action)
+    if action in ("PutPolicy", "PutTags"):
+        level.unfiltered()
     if request.step.name == "PutSchedule":
         lasting_key(request)
     body = request["body"] or {}
@@ -191,7 +206,7 @@ def put_setting(request: Request) -> None:
 
 @rule("iceberg:PutRoleBinding")
 def put_role_binding(request: Request) -> None:
-    level, body = named(request).authorized("PutPolicy"), request["body"]
+    level, body = named(request).authorized("PutPolicy").unfiltered(), request["body"]
     request.check(body["role"] in ROLES, BAD_REQUEST)
     level.change(
         roles={role: who for role, who in {**level.entry.roles, body["role"]: body["principals"]}.items() if who}

@@ -125,6 +125,8 @@ def rename(request: Request) -> None:
     taken = entries.pop(request["to"], None)  # its policies do not count
     target = named(request, request["to"]).authorized("Create{}")
     request.check(not taken, EXISTS)
+    if source.has_denials and not source.is_owner:
+        request.may_fail(FORBIDDEN)  # if one of them would end
     if source.parent.name != target.parent.name:
         _add(target, source.entry)
     entries[target.name] = source.entry

@@ -32,17 +32,15 @@ def usage(bucket: Bucket) -> dict[str, int]:
 def check_quota(request: Request, bucket: Bucket, size_bytes: int, versions: int = 0) -> None:
     """Record QuotaExceeded if adding the given numbers of bytes and versions would exceed the bucket's quota.
 
-    The error is optional on several nodes, which may overshoot a quota together. In a concurrent step on a bucket with
-    a quota, the error is always allowed and never required.
+    In a concurrent step on a bucket with a quota, the error is always allowed and never required.
     """
     quota = bucket.settings.get("quota", {})
-    if quota and request.step.is_concurrent:  # writes in progress count in full, and an overwrite may race a delete
+    if quota and request.step.is_concurrent:  # writes in progress count in full
         request.may_fail(EXCEEDED)
         return
     for limit, used, added in (("bytes_max", "size_bytes", size_bytes), ("objects_max", "versions", versions)):
         if limit in quota and added > 0 and usage(bucket)[used] + added > quota[limit]:
-            request.may_fail(EXCEEDED)
-            request.check(request.state.nodes[1:], EXCEEDED)
+            request.check(False, EXCEEDED)
 
 
 def check_quota_for(request: Request, bucket: Bucket, key: str, version: Version) -> None:

@@ -9,7 +9,7 @@ import unicodedata
 from collections.abc import Iterator
 from dataclasses import replace
 
-from tracegen.amberio.model.access import is_allowed
+from tracegen.amberio.model.access import is_allowed, require_payment
 from tracegen.amberio.model.patterns import ANY, PRESENT, Including, Satisfying, Unordered
 from tracegen.amberio.model.principals import DENIED, principal_of
 from tracegen.amberio.model.request import INVALID, NOT_FOUND, Request, read, rule
@@ -34,6 +34,7 @@ def put_blob(request: Request) -> Document:
     md5 = hashlib.md5(body).hexdigest()
     layout = bucket.versioning == "Enabled" or len(body) > INLINE_BYTES_MAX, request.state.is_logged(bucket.name)
     etag = f'"{md5}"' if version.encryption else Chosen(0, f"ETag of {md5} as {layout}")  # equal for equal bodies
+    etag = request.chosen("ETag") if version.is_opaque else etag
     version = versions.write(plain, bucket, key, replace(version, body=body, etag=etag, checksum=None))
     may_be_resealed = "key_rotation" in request.state.features and any(each.encryption for each in bucket.objects[key])
     if not may_be_resealed and not bucket.exclusive:  # a rotation or transfer in progress makes a new generation
@@ -59,10 +60,8 @@ def delete_blob(request: Request) -> Document:
         request.check(not request["Versioned"], INVALID)
         request.require(not (version and versions.is_locked(version, request.state.day)), "403 ObjectLocked")
         versions.remove(request, bucket, key, named)
-    elif bucket.versioning or bucket.name in request.state.buckets:
-        version = versions.delete_current(request, bucket, key) or version
     else:
-        bucket.remove(key, NULL)
+        version = versions.delete_current(request, bucket, key) or version
     if version and (version.is_marker or _has_query(request)):
         removal = dict.fromkeys(("deleted", "tombstoned"), True if named else None)
         return _written(bucket, key) | {"version": version.id, "delete_marker": version.is_marker or None} | removal
@@ -105,6 +104,7 @@ def list_blobs(request: Request) -> list[Document]:
         keys = {"s3:prefix": start, "s3:max-keys": request["Limit"]}
         for action in ("s3:ListBucket", "s3:ListBucketVersions") if request["IncludeDeleted"] else ("s3:ListBucket",):
             request.require(is_allowed(request, action, bucket, keys=keys), DENIED)
+        require_payment(request, bucket)
     found: dict[str, Document] = {
         f"{each.name}/{key}": {
             "generation": each.generations.get(key, PRESENT),
@@ -179,6 +179,7 @@ def _addressed(request: Request, action: str, reveals: object = False) -> tuple[
     suffix = "Version" if request["VersionId"] else ""
     request.require(is_allowed(request, action + suffix, bucket, key), DENIED)
     request.require(not reveals or is_allowed(request, "s3:GetObject" + suffix, bucket, key), DENIED)
+    require_payment(request, bucket)
     return bucket, key
 
 

@@ -25,7 +25,7 @@ RESPONSES: Final[Mapping[str, object]] = {
     "WatchCluster": Satisfying("server-sent events", lambda body: body.startswith(b'data: {"cluster_id"')),
     **dict.fromkeys(("GetNode", "DrainNode", "RestartNode"), _REPORT),
     **dict.fromkeys(("GetExposure", "SaveCheckpoint"), Including({"summary": PRESENT})),
-    "FinalizeUpgrade": {"before": 4, "version": 4},
+    "FinalizeUpgrade": {"before": 7, "version": 7},
     "VerifyRecovery": Including({"problems": ANY}),
     "HealNode": Including({"is_running": True}),
     "ExamineNode": {"is_running": True, "findings": []},
@@ -91,6 +91,8 @@ def _authorize(request: Request) -> None:
 @rule(*(f"admin:{name}" for name in RESPONSES))
 def respond(request: Request) -> object:
     _authorize(request)
+    if request.step.name == "GetCluster" and request.state.is_recovered:  # Each recovery makes a cluster with a new id.
+        return Including({"cluster_id": PRESENT, "nodes": PRESENT})
     return RESPONSES[request.step.name]
 
 

@@ -36,6 +36,9 @@ def copy_object(request: Request) -> Document:
     version = versions.new_version(request, bucket)
     versions.check_may_compare(request, bucket)
     source_bucket, source = versions.copy_source(request)
+    if source.encryption and not version.encryption:
+        is_managed = "ServerSideEncryption" in source.encryption
+        version = replace(version, encryption=source.encryption if is_managed else {"ServerSideEncryption": "AES256"})
     if request["CopySource"] == {"Bucket": bucket.name, "Key": key} and request["MetadataDirective"] != "REPLACE":
         changes = request.given("StorageClass", "WebsiteRedirectLocation") or version.encryption or source.encryption
         request.check(changes, "400 InvalidRequest")

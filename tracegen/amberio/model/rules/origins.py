@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
+from tracegen.amberio.model.access import new_bucket
 from tracegen.amberio.model.patterns import ANY, Including, OneOf, Satisfying
 from tracegen.amberio.model.principals import authorize_admin, principal_of
 from tracegen.amberio.model.request import INVALID, Request, read, rule
@@ -33,7 +34,7 @@ def attach(request: Request) -> Document:
     state, name = request.state, request["bucket"]
     if name in state.buckets and "archive" in state.features:  # which may still have objects that were deleted
         request.may_fail(CONFLICT)
-    bucket = state.buckets.setdefault(name, Bucket(name, principal_of(request).account, request.now()))
+    bucket = state.buckets.setdefault(name, new_bucket(name, principal_of(request).account, request.now()))
     request.check(not bucket.origin and not bucket.objects, CONFLICT)
     check_may_be_shared(request, bucket)
     bucket.origin = _edited(request, Attachment(request.chosen("OriginId"), "", _DEFAULTS))

@@ -5,7 +5,7 @@ from itertools import accumulate
 from typing import Final
 
 from tracegen.amberio.model.access import CANNED, PRIVATE
-from tracegen.amberio.model.patterns import Including, OneOf, Satisfying, Unordered, difference
+from tracegen.amberio.model.patterns import Including, OneOf, Satisfying, difference
 from tracegen.amberio.model.principals import DENIED, account_id, principal_of
 from tracegen.amberio.model.request import INVALID, Request, rule
 from tracegen.amberio.model.rules.iam import accounts
@@ -29,7 +29,7 @@ def export_configuration(request: Request) -> Document:
     return {
         "format": 1,
         "registers": registers if request.state.buckets else OneOf((registers, None)),
-        "left_out": Unordered([f"the bucket {name} is hidden by log.buckets" for name in request.state.hidden]),
+        "left_out": [],
     }
 
 
@@ -100,8 +100,7 @@ def lose_site(request: Request) -> None:
     state.nodes = state.founders = members_after(state, request["nodes"])
     state.factor, state.is_recovered = min(len(state.nodes), 3), True
     shown = [each for each in state.own_buckets.values() if not state.is_logged(each.name)]
-    hidden = [each for each in state.hidden.values() if state.is_logged(each.name)]
-    for bucket in (*shown, *hidden, *state.outside.values()):
+    for bucket in (*shown, *state.outside.values()):
         kept = bucket.objects if is_at_origin(state, bucket) else {}
         bucket.objects = {key: tuple(replace(each, is_imported=True) for each in own) for key, own in kept.items()}
         bucket.uploads, bucket.generations = {}, {}

@@ -164,6 +164,8 @@ def copy(request: Request) -> Any:
         request.check(is_offered(source["Key"]), INVALID)
         return write(request)
     if found := view.buckets.get(source["Bucket"]):
+        named = found.find(source["Key"], source.get("VersionId", ""))
+        request.check(not (named and named.encryption) or request["SSECustomerKey"], "400 InvalidRequest")
         plain = tuple(replace(each, checksum=None) for each in found.objects.get(source["Key"], ()))
         view.buckets[found.name] = replace(found, objects={source["Key"]: plain})
     with _outdating(request.state, _origin(request).url, request["Bucket"]):

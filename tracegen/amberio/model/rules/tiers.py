@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from tracegen.amberio.model.access import bucket_of, is_allowed
+from tracegen.amberio.model.access import bucket_of, is_allowed, require_payment
 from tracegen.amberio.model.lakehouse import WAREHOUSE
 from tracegen.amberio.model.patterns import ANY, PRESENT, Including, OneOf, Satisfying
 from tracegen.amberio.model.principals import DENIED, authorize_admin, principal_of
@@ -54,7 +54,9 @@ def list_index(request: Request) -> object:
     request.require(
         is_root or (bucket and is_allowed(request, "s3:ListBucketVersions", bucket, None, keys=keys)), DENIED
     )
-    if state.is_logged(name) and not is_root:  # which also sees a hidden bucket
+    if bucket:
+        require_payment(request, bucket)
+    if state.is_logged(name) and not is_root:  # which also sees the deletions of a former bucket
         return []
     if state.nodes[1:] or state.is_recovered or state.is_logged(name) or not bucket:
         return Satisfying("in the prefix", lambda items: all(at["path"].startswith(f"{name}/{prefix}") for at in items))
@@ -79,7 +81,7 @@ def change_origin(request: Request) -> Document:
     is_logged = request.state.is_logged(bucket_name)
     request.require(not is_logged or name == "Retry", INVALID)
     if is_logged or not current:
-        request.may_fail(NOT_FOUND)  # unless there is a deletion to ship, or a hidden object
+        request.may_fail(NOT_FOUND)  # unless there is a deletion to ship
     return {"path": path, "generation": PRESENT, "target": Satisfying("its key", lambda text: text.endswith(path))}
 
 
@@ -209,25 +211,21 @@ def _bucket_then(request: Request, name: str, if_expired: str) -> Bucket | None:
         return None
     if (then := snapshot.state).day + HISTORY_DAYS <= request.state.day:
         request.may_fail(if_expired)
-    return (then.buckets if then.is_logged(name) else then.hidden).get(name)
+    return then.buckets.get(name) if then.is_logged(name) else None
 
 
 @rule("operator:SetLoggedBuckets")
 def set_logged_buckets(request: Request) -> None:
     """Model a change of `log.buckets`, the setting that names the buckets which the log tier stores.
 
-    No data moves between the log and the ordinary store. Each name that is added or removed now refers to its bucket in
-    the other store, if there is one, and its former bucket is hidden.
+    Only unused names are added or removed, because a node refuses to start with a list that would hide data.
     """
     state = request.state
     request.require("log_tier" in state.features, "no log")
-    request.require("logged_tables" not in state.features, "tables would be hidden")
-    request.require(not state.outbox, "deliveries would wait for a hidden bucket")
-    for name in sorted(request.require(set(state.logged) ^ set(request["names"] or ()), "no change")):
-        was_shown, was_hidden = state.buckets.pop(name, None), state.hidden.pop(name, None)
-        state.buckets |= {name: was_hidden} if was_hidden else {}
-        state.hidden |= {name: was_shown} if was_shown else {}
-    state.logged = tuple(request["names"] or ())
+    request.require("logged_tables" not in state.features, "the warehouse must stay in the log")
+    changed = request.require(set(state.logged) ^ set(request["names"]), "no change")
+    request.require(changed.isdisjoint({*state.buckets, *state.outside}), "data would be hidden")
+    state.logged = tuple(request["names"])
 
 
 @rule("operator:ReplaceLog")
@@ -241,8 +239,12 @@ def replace_log(request: Request) -> None:
 
 @rule("operator:GiveUpLog")
 def give_up_log(request: Request) -> None:
-    """Model the removal of the log tier: its buckets disappear, and ordinary buckets of those names reappear."""
+    """Model the removal of the log tier: its buckets disappear."""
+    state = request.state
     replace_log(request)
-    set_logged_buckets(request)
-    request.state.features -= {"log_tier"}
-    request.state.hidden.clear()
+    request.require("logged_tables" not in state.features, "tables would be hidden")
+    request.require(not state.outbox, "deliveries would wait for a hidden bucket")
+    for name in state.logged:
+        state.buckets.pop(name, None)
+    state.logged = ()
+    state.features -= {"log_tier"}

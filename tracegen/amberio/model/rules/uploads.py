@@ -65,6 +65,7 @@ def upload_part_copy(request: Request) -> Document:
     if found:
         versions.check_customer_key(request, found.version, if_wrong="400 InvalidRequest")
     _, source = versions.copy_source(request)
+    request.check(not (found and source.encryption) or found.version.encryption, "400 InvalidRequest")
     body = source.body
     if request["CopySourceRange"]:
         first, last = map(int, request["CopySourceRange"].removeprefix("bytes=").split("-"))

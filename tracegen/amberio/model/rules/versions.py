@@ -10,7 +10,7 @@ from typing import Any, Final
 from awscrt import checksums
 
 from tracegen.amberio.model import access
-from tracegen.amberio.model.access import is_allowed
+from tracegen.amberio.model.access import is_allowed, require_payment
 from tracegen.amberio.model.patterns import ANY, OneOf
 from tracegen.amberio.model.principals import DENIED, principal_of
 from tracegen.amberio.model.request import INVALID, Request
@@ -326,6 +326,7 @@ def copy_source(request: Request) -> tuple[Bucket, Version]:
     """
     bucket = request.require(request.state.buckets.get(request["CopySource"]["Bucket"]), "404 NoSuchBucket")
     request.require(request["ExpectedSourceBucketOwner"] in (None, bucket.owner), DENIED)
+    require_payment(request, bucket)
     named = bucket.find(request["CopySource"]["Key"], request["CopySource"].get("VersionId", ""))
     request.check(not (named and named.is_marker), "400 InvalidRequest")
     version = authorized_version(request, "s3:GetObject", bucket, request["CopySource"])

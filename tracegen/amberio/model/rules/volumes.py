@@ -16,7 +16,7 @@ from tracegen.amberio.model.volumes import SECTOR_BYTES, BlockVolume, Image, Vol
 VOLUME_BYTES_MAX: Final = 64 * 2**40
 _CONFLICT: Final = "409 VolumeConflict"
 _NAME: Final = re.compile("[a-z0-9][a-z0-9.-]{0,62}")
-_DEFAULTS: Final = {"qos": {"iops": 0, "bytes_per_s": 0, "burst_s": 1}, "write_through": False, "resizable": False}
+_DEFAULTS: Final = {"qos": {"iops": 0, "bytes_per_s": 0, "burst_s": 1}, "write_through": True, "resizable": False}
 
 
 @rule("admin:CreateVolume")

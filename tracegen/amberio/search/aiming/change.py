@@ -80,7 +80,9 @@ class Change:
         files |= _listed(root, "ls-files", "--others", "--exclude-standard")
         old = _listed(root, "ls-tree", "-r", "--name-only", change.base)
         before = {
-            file: git(root, "show", f"{change.base}:{file}").decode("utf-8-sig", "replace") if file in old else ""
+            file: git(root, "show", f"{change.base}:{file}").decode("utf-8-sig", "backslashreplace")
+            if file in old
+            else ""
             for file in filter(is_of_server, files)
         }
         after = dict.fromkeys(before, "") | server_sources(root)
@@ -129,7 +131,9 @@ class Change:
 def server_sources(root: Path) -> dict[str, str]:
     """Return the source of each of the server's modules, by its path in the checkout `root`."""
     files = (path.relative_to(root).as_posix() for path in (root / SERVER).rglob("*.py") if path.is_file())
-    return {file: (root / file).read_text("utf-8-sig", "replace") for file in sorted(files) if is_of_server(file)}
+    return {
+        file: (root / file).read_text("utf-8-sig", "backslashreplace") for file in sorted(files) if is_of_server(file)
+    }
 
 
 def git(root: Path, *arguments: str) -> bytes:

@@ -91,7 +91,11 @@ async def set_logged_buckets(operator: ModelOperator, names: list[str]) -> None:
 
 async def give_up_log(operator: ModelOperator) -> None:
     """Remove the log tier from the configuration, check that a backup warns of this, and call ForgetLog."""
-    await operator.reconfigure({"log": {"backend": "none", "buckets": []}})
+    await operator.stop(*operator.state.nodes)
+    for node in operator.state.nodes:
+        operator.deployment.delete_hot_tier(node)
+    operator.configure({"log": {"backend": "none", "buckets": []}})
+    await operator.start(*operator.state.nodes)
     expect(
         "warnings of a backup without the log", len((await operator.call("admin:ExportConfiguration"))["left_out"]), 1
     )

@@ -59,10 +59,17 @@ def principal(draw: Draw) -> object:
     return "*" if draw.maybe() else {"AWS": draw.pick(iam_arn(account), account_id(account), account)}
 
 
+def _usually_unblocked(draw: Draw) -> str:
+    """Draw the name of a bucket. If it blocks all public access, as a new one does, usually lift the block first."""
+    block = (bucket := draw.bucket()).settings.get("publicAccessBlock")
+    draw.needs(not (block and all(block.values())) or draw.maybe(0.2), "s3:DeletePublicAccessBlock")
+    return bucket.name
+
+
 @draws("s3:PutBucketPolicy", weight=10, feature="policies")
 def put_policy(draw: Draw) -> Document:
     """Draw the parameters of PutBucketPolicy. The policy grants much, and usually makes exceptions."""
-    name = draw.bucket().name
+    name = _usually_unblocked(draw)
     statements = [
         {"Principal": principal(draw), **s3_statement(draw, effect, name)}
         for effect in draw.some(("Allow", "Allow", "Deny", "Deny", "Deny"), 4)
@@ -101,7 +108,7 @@ def acl_or_document(draw: Draw, owner: str) -> Document:
 
 @draws("s3:PutBucketAcl", weight=4, feature="acls")
 def put_acl(draw: Draw) -> Document:
-    return {"Bucket": draw.bucket().name, **acl_or_document(draw, draw.account)}
+    return {"Bucket": _usually_unblocked(draw), **acl_or_document(draw, draw.account)}
 
 
 @draws("s3:PutBucketOwnershipControls", feature="acls")

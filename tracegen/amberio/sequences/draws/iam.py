@@ -80,11 +80,15 @@ def identity_policy(draw: Draw) -> Document:
 
 
 def _trust(draw: Draw, role: Entity) -> Document | str:
-    usual = {"AWS": iam_arn(role.account), "Federated": arn_of(role.account, PROVIDER, "issuer.test")}
+    usual = {"AWS": iam_arn(role.account)}
     first = {"Effect": "Allow", "Principal": usual, "Action": draw.pick("sts:*", "sts:*", "sts:AssumeRole*")}
     second = {"Effect": draw.pick("Allow", "Allow", "Deny"), "Principal": principal(draw), "Action": "sts:*"}
     condition = {"Condition": draw.pick(*TRUST_CONDITIONS)} if draw.maybe() else {}
-    return or_malformed(draw, policy_of(first, second | condition), "sts:AssumeRole")
+    by_token = {
+        "Principal": {"Federated": arn_of(role.account, PROVIDER, "issuer.test")},
+        "Condition": {"StringEquals": {"issuer.test:sub": ["ann", "eve"]}},
+    }
+    return or_malformed(draw, policy_of(first, second | condition, first | by_token), "sts:AssumeRole")
 
 
 def _managed(draw: Draw, entity: Entity) -> str:

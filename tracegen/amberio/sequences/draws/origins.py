@@ -148,7 +148,8 @@ def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
     """
     if draw.uses("versioned_origins", 1.0 if bucket.versioning else 0.4):
         draw.needs(bucket.versioning, "cloud:PutBucketVersioning")
-    state, draw.state = draw.state, replace(draw.state, buckets={bucket.name: replace(bucket, origin=None)})
+    plain = replace(bucket, origin=None, settings=bucket.settings | {"publicAccessBlock": {}})  # No step lifts it here.
+    state, draw.state = draw.state, replace(draw.state, buckets={bucket.name: plain})
     try:
         drawn = next(
             each for each in map(DRAWS[f"s3:{name}"].parameters, repeat(draw)) if each["Bucket"] == bucket.name

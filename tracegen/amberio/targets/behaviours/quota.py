@@ -26,7 +26,7 @@ class QuotaAdapter(Adapter):
         super().__init__(sim)
         quota = Quota(bytes_max=limit) if sim.seed % 2 else Quota(objects_max=limit)
         self._bucket = Bucket("bucket", 0, "", "", documents=Documents(quota=quota))
-        self._quotas = Quotas(self.node, self.clock)
+        self._quotas = Quotas(self.node, self.clock, is_alone=True)
         self._requests: dict[int, Process] = {}
         self._certain: dict[str, Head] = {}
         self._list = Process(sim, self._quotas.usage(self._bucket, fresh=True)).run_to("done")

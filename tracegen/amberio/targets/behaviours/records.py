@@ -22,7 +22,7 @@ class RecordsAdapter(Adapter):
     """The adapter that replays RecordsWalk.tla on the code that orders the shipments of versions to an origin.
 
     In each state, the adapter asks the code what it would ship before each possible request. The adapter itself stands
-    in for the shipper, the reader and the resolver. The modelled origin has no versioning of its own.
+    in for the shipper, the assigner and the reader.
     """
 
     def __init__(self, sim: Simulation) -> None:
@@ -31,7 +31,7 @@ class RecordsAdapter(Adapter):
         self._versions, self._bodies, self._records = set[int](), set[int](), set[int]()
         self._shipped_first: set[str] = set()
         stand_in: Any = self
-        self._order = ShipmentOrder(stand_in, stand_in, stand_in, stand_in, self._flush_all)
+        self._order = ShipmentOrder(stand_in, stand_in, stand_in, self._flush_all)
 
     def Write(self, version: int) -> None:
         self._written = version
@@ -66,9 +66,6 @@ class RecordsAdapter(Adapter):
         older = tuple(each.current for each in heads[:-1] if each.current)
         return replace(heads[-1], older=older) if heads else _TOMBSTONE
 
-    async def find(self, path: str, head: Head) -> None:
-        """Do nothing, in place of `Resolver.find`."""
-
     async def ship(self, path: str, *, trusts_record: bool) -> None:
         """Note that the object would be shipped, unless the origin is up to date. Stands in for `Shipper.ship`."""
         if self._object != max(self._versions, default=NOTHING):
@@ -84,7 +81,8 @@ class RecordsAdapter(Adapter):
 
     async def _waiting(self) -> dict[str, object]:
         # The code also ships the current record before the object, which the spec allows but does not demand.
-        before_object = await self._shipped_by(self._order.before_object(PATH, await self.head(PATH), True))
+        head = await self.head(PATH)
+        before_object = await self._shipped_by(self._order.before_object(PATH, head, head, True))
         return {
             "object": self._written > NULL and _name(NULL) in before_object,
             "records": await self._waiting_among(self._versions & self._bodies),

@@ -115,6 +115,10 @@ class _SteppedStore:
             await Process.before("read catalog")
         return self.registers.get(path)
 
+    async def read(self, path: str, span: range) -> bytes | None:
+        found = await self.get(path)
+        return None if found is None else found.body[span.start : span.stop]
+
     async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
         if path == VOLUME_CATALOG:
             await Process.before("write catalog")

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Final, cast
 
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, OutcomeUnknown
 from impl.base.model import BUCKETS_START, attribute
 from impl.components.lakehouse.catalog.entries import CatalogEntry
 from impl.components.lakehouse.catalog.store import Transaction
@@ -75,7 +75,7 @@ async def settings_are_saved(site: IncidentSite) -> None:
         expect("the order of the saved settings", order, sorted(set(order)))
     site.origin.refused_keys.add(PREFIX + MANIFEST)
     await site.put(f"{BUCKET}/k")
-    await site.client.must(200, "PUT", f"/{BUCKET}?versioning", versioning("Enabled").encode())
+    await site.client.must(424, "PUT", f"/{BUCKET}?versioning", versioning("Enabled").encode())
     expect("the losses", await _losses(site), {"state": 0})
     expect("a write before its settings are saved", (await site.client.ask("PUT", f"{BUCKET}/k", b"new")).status, 503)
     site.origin.refused_keys.clear()
@@ -97,7 +97,7 @@ async def tables_have_their_files(site: IncidentSite) -> None:
 
 
 async def tables_are_written_through(site: IncidentSite) -> None:
-    """With write-through, a saved table catalog has only whole transactions, and names only files at the origin."""
+    """With write-through, the saved catalog has each acknowledged commit, and names only files at the origin."""
     await _commit_with_hindrances(site, "write_through")
 
 
@@ -125,7 +125,11 @@ async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
         if (await site.client.ask("PUT", path, b"metadata")).status != 201:
             hindered.clear()
             await site.put(path, size_bytes=9)
-        await _commit(site, path)
+        try:
+            await _commit(site, path)
+            expect("whether an acknowledged commit is saved", mode != "write_through" or await has_last(), True)
+        except OutcomeUnknown:
+            expect("whether a commit that fails is hindered", mode == "write_through" and bool(hindered), True)
         for expired in files[-2:-1]:
             site.bodies[expired] = None
             await site.client.ask("DELETE", expired)
@@ -328,7 +332,7 @@ async def key_outlasts_checkpoint(site: IncidentSite) -> None:
 
 async def volumes_come_back(site: IncidentSite) -> None:
     """Recovered volumes work before their data is fetched, and survive a second site loss and a detached origin."""
-    await _prepare(site, site.rng.choice(MODES), NEVER)
+    await _prepare(site, mode := site.rng.choice(MODES), NEVER)
     images = await _use_volume(site)
 
     async def read(name: str) -> bytes:
@@ -346,7 +350,8 @@ async def volumes_come_back(site: IncidentSite) -> None:
         await site.client.must(200, "HEAD", f"/{BUCKET}", at="n2")
         if recovery is NEVER:
             images["disk"] = await _write_blocks(site, images["disk"])
-            expect("the losses after a write", await _losses(site), {"state": 0})
+            if mode != "write_through":
+                expect("the losses after a write", await _losses(site), {"state": 0})
     await site.operator.detach(BUCKET)
     expect("the chunks that are left", _keys(site, PREFIX + CHUNKS), [])
     for name, image in images.items():

@@ -20,6 +20,8 @@ from tracegen.core.cluster import RouteFaults
 LEASE_S: Final = 1.5
 LATE_S: Final = 4.0
 """The delay of slow requests to the origin, chosen to be longer than a recovery takes."""
+SILENT_S: Final = 36.0
+"""The time after which a silent origin must count as unreachable: its two default timeouts, and a second."""
 
 
 async def replaced_site_stops(site: IncidentSite) -> None:
@@ -53,6 +55,7 @@ async def replaced_site_stops(site: IncidentSite) -> None:
         await site.deployment.at("n1", tier.origin_bucket.put(f"{KEY_PREFIX}job", b""))
     expect("whether a background job can still write", "job" in site.archived(), False)
     origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)  # for the final checks, which need all to be shipped
+    await until_reopened(site)
 
 
 async def replaced_site_restarts(site: IncidentSite) -> None:
@@ -65,12 +68,15 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
         await site.operator.launch("n1")
 
     await claim_origin(site)
-    for outage in (RouteFaults(outage="refuses"), RouteFaults(outage="silent")):
+    for outage, wait_s_max in (
+        (RouteFaults(outage="refuses"), SILENT_AFTER_S),
+        (RouteFaults(outage="silent"), SILENT_S),
+    ):
         await restart(outage)
         began_s = site.cluster.loop.time()
         await site.put("in-an-outage", size_bytes=1)
         waited_s = site.cluster.loop.time() - began_s
-        expect(f"whether a wait of {waited_s:.0f} s for the first write is short", waited_s < 2 * SILENT_AFTER_S, True)
+        expect(f"whether a wait of {waited_s:.0f} s for the first write is short", waited_s < wait_s_max, True)
         lag = await site.deployment.at("n1", site.deployment.inside("n1").server.tiering.lag_of(ALL_BUCKETS))
         expect("whether the status calls the fence unchecked", lag and lag.is_fence_unchecked, True)
     await restart(RouteFaults(slow_s=2 * SILENT_AFTER_S))
@@ -91,8 +97,13 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
     for faults in (RouteFaults(slow_s=2.0), RouteFaults(outage="refuses")):
         await restart(faults)
         await site.client.must(409, "PUT", "never-shipped", b"x")
+    with suppress(Fenced):  # Background jobs do not pass the gate that has refused the client.
+        tier = site.deployment.inside("n1").server.tiering.resolver.tiers()[0]
+        await site.deployment.at("n1", tier.refuse_if_fenced())
+    expect("whether the fence has kept its refusal", bool(tier.fence.refusal), True)
     origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)
     await restart(RouteFaults())
+    await until_reopened(site)
     await site.put("given-back", size_bytes=1)
 
 
@@ -100,6 +111,12 @@ async def claim_origin(site: IncidentSite) -> None:
     """Enable recovery with short leases, and write an object, so that the site takes the fence of its origin."""
     await site.operator.reconfigure({"recovery": {"enabled": True, "lease_s": LEASE_S}})
     await site.put("first", size_bytes=1)
+
+
+async def until_reopened(site: IncidentSite) -> None:
+    """Wait until no node takes its site for replaced."""
+    registers = [site.deployment.inside(node).server.tiering.resolver.site for node in site.cluster.nodes]
+    await until("the site reopens", lambda: not any(each.is_replaced for each in registers))
 
 
 async def recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:

@@ -19,10 +19,12 @@ CACHES: Final = frozenset(
         "BlockChecksums._of_parts",
         "RegisterCache._entries",
         "Leases._leases",
+        "OriginLink.outcomes",
         "Ranges._sequences",
         "Sampler._samples",
         "Uses._recent",
         "Uses._replaced_at_s",
+        "WrittenPages._part_bytes",
         "Uses._to_evict",
     )
 )

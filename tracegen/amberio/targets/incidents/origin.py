@@ -212,6 +212,7 @@ async def foreign_object_is_changed(site: IncidentSite) -> None:
     expect("whether the origin has the tag", b"<Key>seen</Key>" in tags.get(key, b""), True)
     await site.client.must(204, "DELETE", "/new/k?tagging")
     expect("the origin's tags", tags[key], b"")
+    await site.client.must(204, "DELETE", "/new?publicAccessBlock")
     await site.client.must(409, "PUT", "/new/k?acl", x_amz_acl="public-read")
     await site.client.must(409, "POST", f"{ORIGINS}/restore?path=new/k", **AS_ROOT)
     await site.client.must(200, "PUT", "/new?versioning", versioning("Enabled").encode())
@@ -226,6 +227,7 @@ async def label_is_forged(site: IncidentSite) -> None:
     """Forged Amberio metadata at the origin gives an object no ACL, and no header that a PUT could not have stored."""
     site.bodies |= OLD | {"new/ours": b"page", "new/forged": b"page"}
     await site.client.create("new")
+    await site.client.must(204, "DELETE", "/new?publicAccessBlock")
     await site.client.must(200, "PUT", "/new/ours", b"page", x_amz_acl="public-read")
     label = {name: value for name, value in site.archived()["new/ours"][0].metadata.items() if name != "amberio-key"}
     planted = b'{"set-cookie": "planted", "content type": "a/b\\r\\nplanted: 1", "part-sizes": "planted"}'

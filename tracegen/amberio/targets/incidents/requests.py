@@ -79,7 +79,13 @@ async def replica_is_forged(site: IncidentSite) -> None:
     grant = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "arn:aws:s3:::bucket/*"}
     policy = msgspec.json.encode({"Version": "2012-10-17", "Statement": [grant]}).decode()
     await site.operator.reconfigure({"s3": {"anonymous": False}}, "n1")
-    for query, document in (("", ""), ("?versioning", VERSIONED), ("?policy", policy)):
+    unblocked = "<PublicAccessBlockConfiguration/>"
+    for query, document in (
+        ("", ""),
+        ("?versioning", VERSIONED),
+        ("?publicAccessBlock", unblocked),
+        ("?policy", policy),
+    ):
         await site.client.must((200, 204), "PUT", f"/bucket{query}", document.encode(), **AS_HOST)
     site.bodies["bucket/a"] = b"a"
     await site.client.must(200, "PUT", "/bucket/a", b"a", **AS_GUEST)

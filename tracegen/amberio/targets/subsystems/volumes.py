@@ -120,7 +120,8 @@ class _Run:
         layout = VolumeLayout(
             pick((3, 8, 32)), pick((0, 9000, 10**5)), pick((20_480, 10**6)), pick((7, 20)) * BLOCK_BYTES, 3, 1
         )
-        await self._insist(lambda service: service.operations.create(NAME, BLOCKS * BLOCK_BYTES, layout))
+        size_bytes = BLOCKS * BLOCK_BYTES  # The cache is on, because flushes would otherwise have nothing to do.
+        await self._insist(lambda service: service.operations.create(NAME, size_bytes, layout, write_through=False))
         actors = ((self._host, 0.1), (self._host, pick((2.0, 8.0))), (self._view, 1.5), (self._collect, 3.0))
         acting = asyncio.gather(*(self._repeat(*actor) for actor in actors))
         faults = [each for each in plan(self._scenario, self._scenario.seed) if each.spec.nemesis not in ORIGIN_NEMESES]

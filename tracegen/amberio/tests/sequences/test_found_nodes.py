@@ -37,3 +37,13 @@ def test_a_node_that_first_starts_after_it_was_added_does_not_begin_an_origin() 
 def test_a_spare_that_was_never_added_need_not_fence_a_lost_disk() -> None:
     steps = Step(1, "alice", "s3:CreateBucket", Bucket="photos"), Step(2, "root", "operator:ReplaceDisk", node="n2")
     replay(Setup(1, 3, ("repairs", "membership")), *steps)
+
+
+@pytest.mark.deep
+def test_a_site_is_recovered_onto_a_single_node_whose_file_lists_spares() -> None:
+    replay(
+        Setup(seed=1, nodes=3, features=("archive", "write_back", "site_loss", "resizing", "returning_site")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "operator:LoseSite", nodes=1),
+        Step(3, "root", "operator:LoseSite", returns=True),
+    )

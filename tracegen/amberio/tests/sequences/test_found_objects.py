@@ -91,16 +91,20 @@ def test_a_retried_copy_does_not_name_a_later_version_as_its_source() -> None:
 def test_a_writer_owns_its_object_through_every_api(put: str) -> None:
     replay(
         Setup(1, features=("acls", "grpc")),
-        Step(1, "alice", "s3:CreateBucket", Bucket="photos", ACL="public-read-write", ObjectOwnership="ObjectWriter"),
-        Step(2, "bob", put, Bucket="photos", Key="a", Body=b"1"),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos", ObjectOwnership="ObjectWriter"),
+        Step(2, "alice", "s3:DeletePublicAccessBlock", Bucket="photos"),
+        Step(3, "alice", "s3:PutBucketAcl", Bucket="photos", ACL="public-read-write"),
+        Step(4, "bob", put, Bucket="photos", Key="a", Body=b"1"),
     )
 
 
 def test_a_native_delete_on_an_etag_needs_the_right_to_read() -> None:
     replay(
         Setup(1),
-        Step(1, "alice", "s3:CreateBucket", Bucket="photos", ACL="public-read-write"),
-        Step(2, "bob", "native:DeleteBlob", Bucket="photos", Key="a", IfMatch='"0"'),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "s3:DeletePublicAccessBlock", Bucket="photos"),
+        Step(3, "alice", "s3:PutBucketAcl", Bucket="photos", ACL="public-read-write"),
+        Step(4, "bob", "native:DeleteBlob", Bucket="photos", Key="a", IfMatch='"0"'),
     )
 
 
@@ -168,4 +172,13 @@ def test_a_second_permission_may_be_refused_before_something_is_found_missing() 
             MultipartUpload=parts,
             IfMatch="*",
         ),
+    )
+
+
+def test_a_plain_delete_outside_buckets_keeps_numbered_versions_under_a_marker() -> None:
+    replay(
+        Setup(seed=3, nodes=1, features=()),
+        Step(1, "root", "native:PutBlob", Bucket="loose", Key="b", Versioned=True),
+        Step(2, "root", "native:PutBlob", Bucket="loose", Key="b"),
+        Step(3, "root", "native:DeleteBlob", Bucket="loose", Key="b", via="presigned"),
     )

@@ -46,3 +46,22 @@ def test_a_warehouse_is_restored_only_to_a_time_that_had_the_files_of_its_tables
         Step(7, "root", "admin:RestoreBucket", bucket="lake", at=Chosen(5, "Seq")),
         Step(8, "alice", "iceberg:LoadTable", name="sales.orders"),
     )
+
+
+def test_the_model_expects_the_refusals_that_protect_filters_and_denials() -> None:
+    owner = {"role": "NamespaceOwner", "principals": ["bob"]}
+    denial = {"Effect": "Deny", "Principal": {"AWS": "bob"}, "Action": ["iceberg:Drop*"], "Resource": "*"}
+    hiding = {"principals": ["bob"], "excluded-columns": ["region"], "row-filter": ""}
+    replay(
+        Setup(1),
+        Step(1, "root", "operator:CreateWarehouse"),
+        Step(2, "alice", "iceberg:CreateNamespace", name="sales"),
+        Step(3, "alice", "iceberg:CreateNamespace", name="web"),
+        Step(4, "alice", "iceberg:CreateTable", name="sales.orders"),
+        Step(5, "alice", "iceberg:PutRoleBinding", name="", kind="namespace", body=owner),
+        Step(6, "alice", "iceberg:PutPolicy", name="sales", kind="namespace", body={"policy": {"Statement": [denial]}}),
+        Step(7, "bob", "iceberg:RenameTable", name="sales.orders", to="web.orders"),
+        Step(8, "alice", "iceberg:CreateDataFilter", name="sales.orders", body=hiding),
+        Step(9, "bob", "iceberg:PutRoleBinding", name="sales", kind="namespace", body=owner),
+        Step(10, "bob", "iceberg:PutRoleBinding", name="web", kind="namespace", body=owner),
+    )

@@ -10,14 +10,16 @@ from tracegen.amberio.sequences.run import replay
 pytestmark = pytest.mark.gate
 
 
-def test_the_origin_index_does_not_show_the_keys_of_a_hidden_bucket_to_the_new_owner_of_its_name() -> None:
+def test_the_origin_index_does_not_show_the_keys_of_a_former_bucket_to_a_logged_one_of_its_name() -> None:
     replay(
         Setup(1, 1, ("archive", "log_tier")),
         Step(1, "bob", "s3:CreateBucket", Bucket="photos-2"),
         Step(2, "bob", "s3:PutObject", Bucket="photos-2", Key="secret"),
-        Step(3, "root", "operator:SetLoggedBuckets", names=["photos-2"]),
-        Step(4, "alice", "s3:CreateBucket", Bucket="photos-2"),
-        Step(5, "alice", "archive:ListIndex", Bucket="photos-2", Key="", limit=1),
+        Step(3, "bob", "s3:DeleteObject", Bucket="photos-2", Key="secret"),
+        Step(4, "bob", "s3:DeleteBucket", Bucket="photos-2"),
+        Step(5, "root", "operator:SetLoggedBuckets", names=["photos-2"]),
+        Step(6, "alice", "s3:CreateBucket", Bucket="photos-2"),
+        Step(7, "alice", "archive:ListIndex", Bucket="photos-2", Key="", limit=1),
     )
 
 

@@ -90,6 +90,7 @@ def test_an_object_that_is_deleted_during_a_detach_is_not_fetched_again(is_versi
 def test_only_signed_acls_of_labels_and_records_come_back(is_forged: bool) -> None:
     async def script(site: Site) -> None:
         await site.s3("CreateBucket", ObjectOwnership="ObjectWriter")
+        await site.s3("DeletePublicAccessBlock")
         with patch.object(SiteRegister, "sign", return_value="0" * 32) if is_forged else nullcontext():
             await site.s3("PutObject", Key="label", ACL="public-read")
             await site.s3("PutObject", Key="long label", ACL="public-read", Metadata={"note": "n" * 2000})

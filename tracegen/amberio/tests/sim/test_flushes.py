@@ -95,7 +95,7 @@ def test_a_flush_in_the_first_lap_waits_for_one_round(tmp_path: Path) -> None:
         for _ in range(LAYOUT.slots + 1):
             await asyncio.sleep(QUIET_S)
             rounds = rounds_of(cluster)
-            await write_and_flush(disks[0], bytes(4 * KIB))
+            await disks[0].write(0, bytes(4 * KIB), is_durable=True)
             assert rounds_of(cluster) - rounds == {"accept": 1}
 
     with_disks(5, "a", tmp_path, use)

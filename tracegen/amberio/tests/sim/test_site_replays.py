@@ -1,4 +1,4 @@
-"""TLC refuses bugs in the fence, the checkpoint, upgrades and moves, at the action of the spec that they break."""
+"""TLC refuses bugs in the fence, the checkpoint, upgrades, moves and the order of shipping, at the broken action."""
 
 import json
 from collections.abc import Sequence
@@ -187,6 +187,9 @@ def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
         ("new-chunks-are-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
         ("new-section-is-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
         ("outdated-checkpoint-ignored", Case(1, "incidents", "outdated-checkpoint-is-replaced"), "RelyOnSettings"),
+        ("kept-head-is-not-reported", Case(1, "incidents", "changes-wait"), "ReportOldest"),
+        ("one-report-lets-a-change-pass", Case(1, "incidents", "changes-wait"), "Pass"),
+        ("held-change-is-shipped", Case(1, "incidents", "changes-wait"), "ShipChange"),
         ("prepare-before-the-check", Case(1, "cluster", "finalize-under-faults"), "RaiseFormat"),
         ("finalize-without-all-nodes", Case(1, "cluster", "finalize-under-faults"), "FinalizeUpgrade"),
         ("source-collects-in-a-move", Case(1, "cluster", "members-delete-in-a-move"), "Collect"),

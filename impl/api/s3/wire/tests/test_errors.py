@@ -102,6 +102,7 @@ S3_CODES = {kind.code for kind in S3} | {
     "RequestHeaderSectionTooLarge",
     "InsufficientStorage",
     "NotShipped",
+    "NotSaved",
     "OriginRefused",
     "OriginCorrupted",
     "BadEnvelope",

@@ -95,6 +95,11 @@ def test_the_name_of_the_file_is_put_into_the_key(file_name: str, key: str, want
     assert (found.key, file) == (wanted, b"x")
 
 
+def test_the_name_of_the_file_cannot_multiply_the_size_of_the_key() -> None:
+    with pytest.raises(MaxPostPreDataLengthExceeded):
+        read(body({"key": "${filename}" * 1000}, b"file", "a" * 1000))
+
+
 def test_fields_after_the_file_are_ignored() -> None:
     found, file = read(body({"key": "k"}, b"file", "", {"acl": "public-read", "key": "other", "x": "y" * 100_000}))
     assert (found.fields, file) == ({"key": "k"}, b"file")

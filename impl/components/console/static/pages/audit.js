@@ -15,24 +15,25 @@ export async function start() {
   await refresh();
 }
 
-async function read(command, filters, more) {
+// A search lacks whatever any of its pages has lacked.
+async function read(command, { filters, missing }, more) {
   const options = Object.entries(filters).flatMap(([name, value]) => (value ? [`--${name}`, value] : []));
   const page = await send(admin("GET", "/audit", { ...filters, ...more }, ["audit", command, ...options]));
   fill(
     $("missing"),
-    Object.entries(page.missing).map(([node, why]) => h("li", `The events of ${node} are missing: ${why}`)),
+    Object.entries(Object.assign(missing, page.missing)).map(([node, why]) => h("li", `Events of ${node} are missing: ${why}`)),
   );
   return page;
 }
 
 function refresh() {
-  shown = { filters: { kind: $("kind").value || null, search: $("filter").value || null }, rows: [] };
+  shown = { filters: { kind: $("kind").value || null, search: $("filter").value || null }, rows: [], missing: {} };
   return showMore(shown);
 }
 
 async function showMore(list) {
   $("more").disabled = true;
-  const page = await read("list", list.filters, { cursor: list.cursor }).finally(() => ($("more").disabled = false));
+  const page = await read("list", list, { cursor: list.cursor }).finally(() => ($("more").disabled = false));
   if (list !== shown) return; // the filters have changed
   list.rows.push(...page.events.map(rowOf));
   list.cursor = page.next_cursor;
@@ -42,9 +43,9 @@ async function showMore(list) {
 
 function rowOf(event) {
   const result =
-    event.kind === "denial"
+    event.kind === "denial" && event.status
       ? badge("denied", "bad")
-      : event.status < 400
+      : event.status && event.status < 400
         ? badge("done", "good")
         : badge("unknown", "warn");
   const who = event.principal.endsWith(":root")
@@ -72,11 +73,11 @@ function showEvent({ time_ms, denial, ...rest }) {
 }
 
 async function exportAll() {
-  const { filters } = shown;
+  const list = shown;
   const lines = [];
   let page = {};
   do {
-    page = await read("export", filters, { cursor: page.next_cursor, limit: 1000 });
+    page = await read("export", list, { cursor: page.next_cursor, limit: 1000 });
     lines.push(...page.events.map((event) => `${JSON.stringify(event)}\n`));
   } while (page.next_cursor);
   save("audit.ndjson", lines);

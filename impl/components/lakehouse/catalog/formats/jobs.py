@@ -119,6 +119,11 @@ async def summarize(file: str, files: JobFiles) -> TableSummary:
     return TableSummary(_directory(metadata), tables.totals(metadata), properties.is_true(metadata, "gc.enabled", True))
 
 
+async def without_client_settings(file: str, files: JobFiles) -> bytes:
+    """Return the JSON of a metadata file, without the properties that would configure a client."""
+    return msgspec.json.encode(await _decoded(file, files))
+
+
 async def only_referenced_snapshots(file: str, files: JobFiles) -> bytes:
     """Return the JSON of a metadata file, keeping only the snapshots to which a branch or a tag points."""
     whole = await _decoded(file, files)
@@ -191,8 +196,19 @@ async def expire(file: str, now_ms: int, age_ms: int, keep: int, files: JobFiles
 
 async def find_orphans(file: str, candidates: list[str], files: JobFiles) -> list[str]:
     """Return the locations in `candidates` to which the metadata file `file` does not refer, even indirectly."""
-    kept = {_canonical(location) for location in (file, *scans.referenced(await open_table(file, files)))}
-    return [location for location in candidates if _canonical(location) not in kept]
+    return await without(candidates, await references_below(file, "", files), files)
+
+
+async def references_below(file: str, directory: str, files: JobFiles) -> set[str]:
+    """Return the normalized locations of a table's files, including `file`, that are below `directory` ("" for any)."""
+    start = directory and _canonical(f"{directory}/")
+    locations = map(_canonical, (file, *scans.referenced(await open_table(file, files))))
+    return {location for location in locations if location.startswith(start)}
+
+
+async def without(candidates: Sequence[str], references: set[str], _: JobFiles) -> list[str]:
+    """Return the locations in `candidates` that are not among the results of `references_below`."""
+    return [location for location in candidates if _canonical(location) not in references]
 
 
 async def open_table(file: str, files: JobFiles) -> scans.Table:
@@ -201,7 +217,7 @@ async def open_table(file: str, files: JobFiles) -> scans.Table:
 
 
 async def _decoded(file: str, files: JobFiles) -> Json:
-    return tables.decode(await read_file(files, file, METADATA_BYTES_MAX))
+    return properties.without_client_settings(tables.decode(await read_file(files, file, METADATA_BYTES_MAX)))
 
 
 def _encoded(kind: EntryKind, metadata: Json, base: Json) -> Metadata:

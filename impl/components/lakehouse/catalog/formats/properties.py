@@ -1,10 +1,13 @@
 """Interprets the table properties that concern the catalog ("Configuration" in Iceberg's manual). No I/O.
 
-Each such property is either honoured or refused. All other properties are meant for engines, and are only stored.
+Each such property is either honoured or refused. All other properties are meant for engines, and are only stored,
+except for those that would let a table's writer configure its readers.
 """
 
 import re
 from typing import Final
+
+import msgspec
 
 from impl.components.lakehouse.catalog.errors import CatalogError
 from impl.components.lakehouse.catalog.formats import rebase
@@ -23,19 +26,52 @@ _FORMS: Final = {
     "write.metadata.compression-codec": ("(?i)none", "none: the catalog does not compress metadata files"),
 }
 """The values that the catalog can honour for each property, as a regular expression and in words."""
+_CLIENT_SETTING: Final = r'(?:(?:s3|client|adls|gcs|oss|hdfs|hf|header|auth)\.|py-|write\.py-|(?:uri|token)(?:$|"))'
+"""The start of the names that pyiceberg takes from a table's properties in preference to its own configuration.
+
+With them, a writer could send a reader's requests and token to any address, or make it import a class.
+"""
+_IS_CLIENT_SETTING: Final = re.compile(_CLIENT_SETTING)
+_MAY_BE_CLIENT_SETTING: Final = re.compile(rf'"{_CLIENT_SETTING}|\\u00'.encode())
+"""Finds such a name in JSON, or an escape sequence that could spell one."""
+
+
+class _Properties(msgspec.Struct, frozen=True):
+    properties: msgspec.Raw = msgspec.Raw()
 
 
 def check(metadata: Json, base: Json) -> None:
     """Raise CatalogError if `metadata` gives a property a value that the catalog cannot honour.
 
-    Values that are unchanged from `base`, the previous metadata, are not checked.
+    Values that are unchanged from `base`, the previous metadata, are not checked. Settings of clients are refused.
     """
+    if setting := next(filter(_IS_CLIENT_SETTING.match, metadata.get("properties", {})), None):
+        raise CatalogError(f"the property {setting[:200]} would configure the table's readers; set it in your client")
     home = f"{metadata['location'].rstrip('/')}/metadata"
     forms = _FORMS | {"write.metadata.path": (f"{re.escape(home)}/?", f"{home}, where the catalog writes metadata")}
     for name, (pattern, wanted) in forms.items():
         value = _value(metadata, name)
         if value is not None and value != _value(base, name) and not re.fullmatch(pattern, value):
             raise CatalogError(f"the property {name} is {value[:200]!r}; use {wanted}")
+
+
+def may_configure_clients(metadata_file: bytes) -> bool:
+    """Return False if the properties in a metadata file certainly have no setting of a client, without decoding them.
+
+    Raises msgspec.DecodeError unless the file is exactly one JSON object.
+    """
+    encoded = msgspec.json.decode(metadata_file, type=_Properties).properties
+    return _MAY_BE_CLIENT_SETTING.search(bytes(encoded)) is not None
+
+
+def without_client_settings(metadata: Json) -> Json:
+    """Return metadata without the properties that `check` refuses as settings of clients.
+
+    A metadata file can have them nevertheless, because a writer can overwrite the file in the bucket.
+    """
+    if not isinstance(given := metadata.get("properties"), dict):
+        return metadata
+    return metadata | {"properties": {k: v for k, v in given.items() if not _IS_CLIENT_SETTING.match(k)}}
 
 
 def is_true(metadata: Json, name: str, default: bool) -> bool:

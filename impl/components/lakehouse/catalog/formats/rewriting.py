@@ -15,6 +15,7 @@ from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, WriteTask
 from pyiceberg.table.metadata import TableMetadataV2
 from pyiceberg.typedef import Record
+from pyiceberg.types import IcebergType, ListType, MapType, NestedField, StructType
 from pyiceberg.utils.bin_packing import PackingIterator
 from pyparsing import ParseBaseException
 
@@ -52,7 +53,8 @@ def row_filter(text: str, schema: Schema) -> BooleanExpression:
 def filtered(table: Table, filters: Sequence[DataFilter], location: str) -> Json:
     """Copy the rows and columns that pass all filters to a new table at `location`, and return its metadata.
 
-    The copy has none of the table's history, statistics, partitions or properties, which could reveal hidden data.
+    The copy has none of the table's history, statistics, partitions or properties, which could reveal hidden data. It
+    also lacks all columns and nested fields that were added after any of the filters.
 
     Raises:
         Forbidden: A column has been replaced since a filter was created.
@@ -62,7 +64,8 @@ def filtered(table: Table, filters: Sequence[DataFilter], location: str) -> Json
     ids = field_ids(schema)
     if any(ids.get(name, id_) != id_ for each in filters for name, id_ in each.field_ids.items()):
         raise Forbidden("a column was replaced since the table's data filter was made; its owner must recreate it")
-    shown = Schema(*(field for field in schema.fields if all(field.name in each.columns for each in filters)))
+    columns = [field for field in schema.fields if all(field.name in each.columns for each in filters)]
+    shown = Schema(*_known_fields(columns, set.intersection(*({*each.field_ids.values()} for each in filters))))
     rows = reduce(And, [row_filter(each.row_filter, schema) for each in filters])
     with refusing("Cannot filter the table"):
         empty = {"location": location, "table-uuid": model.table_uuid, "last-column-id": shown.highest_field_id}
@@ -113,6 +116,26 @@ def replacing(table: Table, added: list[DataFile], removed: set[str], now_ms: in
         if sum(file.record_count for file in intact) != sum(file.record_count for file in added):
             return None
         return _Snapshot(table).commit("replace", added, removed, now_ms)
+
+
+def _known_fields(fields: Sequence[NestedField], ids: set[int]) -> list[NestedField]:
+    """Return the fields with the given ids. Other fields are also removed from the structs within them."""
+    return [
+        field.model_copy(update={"field_type": _known_type(field.field_type, ids)})
+        for field in fields
+        if field.field_id in ids
+    ]
+
+
+def _known_type(kind: IcebergType, ids: set[int]) -> IcebergType:
+    if isinstance(kind, StructType):
+        return StructType(*_known_fields(kind.fields, ids))
+    if isinstance(kind, ListType):
+        return ListType(kind.element_id, _known_type(kind.element_type, ids), kind.element_required)
+    if isinstance(kind, MapType):
+        key, value = _known_type(kind.key_type, ids), _known_type(kind.value_type, ids)
+        return MapType(kind.key_id, key, kind.value_id, value, kind.value_required)
+    return kind
 
 
 def _without_deletes(table: Table) -> list[FileScanTask]:

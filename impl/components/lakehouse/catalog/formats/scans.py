@@ -81,8 +81,8 @@ def referenced(table: Table) -> set[str]:
         model = table.model
         found = {each.metadata_file for each in model.metadata_log}
         found |= {each.statistics_path for each in (*model.statistics, *model.partition_statistics)}
-        found |= {snapshot["manifest-list"] for snapshot in table.snapshots.values()}
-        for manifest in dict.fromkeys(manifest for id_ in table.snapshots for manifest in table.manifests(id_)):
+        found.update(lists := [snapshot["manifest-list"] for snapshot in table.snapshots.values()])
+        for manifest in dict.fromkeys(each for one in lists for each in read_manifest_list(table.io.new_input(one))):
             found.add(manifest.manifest_path)
             found |= {entry.data_file.file_path for entry in manifest.fetch_manifest_entry(table.io)}
         return found

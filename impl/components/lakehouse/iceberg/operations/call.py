@@ -106,7 +106,7 @@ class IcebergCall:
         """Look up the table, view, namespace or warehouse in the URL. It need not exist, and no right is checked."""
         kind: EntryKind = "view" if "view" in self.segments else "table"
         if kind in self.segments:
-            return await self.find(kind, (*self.namespace, unquote_plus(self.segments[kind])))
+            return await self.find(kind, (*self.namespace, _decoded(self.segments[kind])))
         return await Resource.find(self.warehouse, "namespace", self.namespace)
 
     async def change(self, queue: str, decide: Callable[[Transaction[CatalogEntry]], Awaitable[T]]) -> T | None:
@@ -192,4 +192,11 @@ def split(segment: str) -> Name:
 
     Levels are separated by U+001F. A `+` stands for a space, because Java clients encode spaces that way.
     """
-    return checked(tuple(unquote_plus(segment).split(SEPARATOR))) if segment else ()
+    return checked(tuple(_decoded(segment).split(SEPARATOR))) if segment else ()
+
+
+def _decoded(segment: str) -> str:
+    try:
+        return unquote_plus(segment, errors="strict")
+    except UnicodeDecodeError:
+        raise CatalogError(f"the name {segment[:80]!r} is not valid UTF-8; percent-encode its UTF-8 bytes") from None

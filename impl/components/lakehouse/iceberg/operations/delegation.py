@@ -1,13 +1,13 @@
 """Hands out access to one directory: as temporary credentials, or as the signature of one request.
 
 Both are sessions of STS whose policy names only that directory, so S3 itself enforces the limit, also on what a
-request names in its headers or body.
+request names in its headers or body. A session of the storage key is also bound to its caller (catalog/loans.py).
 """
 
 import re
 from datetime import UTC, datetime
 from typing import Final, Literal
-from urllib.parse import parse_qs, unquote_plus, urlsplit
+from urllib.parse import parse_qs, unquote_plus
 
 import msgspec
 
@@ -25,10 +25,12 @@ from impl.access.auth.signing import (
 from impl.access.iam.sessions import Temporary
 from impl.access.names import resource_of
 from impl.api.s3.wire.names import copy_source
+from impl.base.text_limits import split_url
 from impl.components.lakehouse.catalog.entries import is_within
 from impl.components.lakehouse.catalog.errors import Forbidden
 from impl.components.lakehouse.catalog.files import SCHEME, Files, key_of
 from impl.components.lakehouse.catalog.formats.tables import Json, refusing
+from impl.components.lakehouse.catalog.loans import terms_of
 from impl.components.lakehouse.catalog.resources import Resource
 
 LIFETIME_S: Final = 3600
@@ -62,9 +64,9 @@ class Unsigned(msgspec.Struct, frozen=True):
     def location(self) -> str:
         """The s3:// URL of the request's object, or of the prefix that it lists. Raises CatalogError for a bad URI."""
         with refusing("Cannot sign the request"):
-            url = urlsplit(self.uri)
-        bucket, _, key = unquote_plus(url.path).removeprefix("/").partition("/")
-        return f"{SCHEME}{bucket}/{key or parse_qs(url.query).get('prefix', [''])[0]}"
+            url = split_url(self.uri)
+            bucket, _, key = unquote_plus(url.path, errors="strict").removeprefix("/").partition("/")
+            return f"{SCHEME}{bucket}/{key or parse_qs(url.query, errors='strict').get('prefix', [''])[0]}"
 
 
 async def vended(table: Resource, files: Files) -> dict[str, str]:
@@ -105,13 +107,10 @@ async def signed(table: Resource, files: Files, asked: Unsigned) -> Json:
 
 
 def _check_reads(files: Files, asked: Unsigned) -> None:
-    """Raise Forbidden if a Select or a copy would read a file that the caller may not read.
-
-    S3 cannot make this check, because a session of the storage key does not carry the caller's denials.
-    """
+    """Raise Forbidden if a Select or a copy would read a file that the caller may not read."""
     if asked.method == "POST":
         files.require("s3:GetObject", asked.location)
-    if _SOURCE in map(str.lower, parse_qs(urlsplit(asked.uri).query)):
+    if _SOURCE in map(str.lower, parse_qs(split_url(asked.uri).query)):
         raise Forbidden(f"{_SOURCE} is not signed in a query; send it as a header")
     if copied := asked.amz_headers.get(_SOURCE):
         source = copy_source(copied.encode().decode("latin-1"))
@@ -120,7 +119,7 @@ def _check_reads(files: Files, asked: Unsigned) -> None:
 
 
 def _signature(asked: Unsigned, session: Temporary, timestamp: str, scope: Scope) -> dict[str, str]:
-    url, given = urlsplit(asked.uri), asked.amz_headers
+    url, given = split_url(asked.uri), asked.amz_headers
     added = {"x-amz-date": timestamp, "x-amz-security-token": session.token}
     if "x-amz-content-sha256" not in given:
         added["x-amz-content-sha256"] = UNSIGNED
@@ -152,4 +151,5 @@ async def _session(table: Resource, files: Files) -> Temporary:
     left_s = LIFETIME_S
     if caller.token:
         left_s = min(left_s, (await catalog.directory.session_of(caller)).expires_s - catalog.clock.now_ms() // 1000)
-    return await catalog.directory.vend(files.identity, msgspec.json.encode(policy).decode(), left_s)
+    terms = await terms_of(table, files)
+    return await catalog.directory.vend(files.identity, msgspec.json.encode(policy).decode(), left_s, terms)

@@ -18,6 +18,7 @@ from impl.access.iam.records import Role, User
 from impl.access.names import account_id, normalised
 from impl.access.principal import Bindings
 from impl.api.http.exchange import Response, json_response
+from impl.base.text import parse_json
 from impl.components.lakehouse.catalog import policies
 from impl.components.lakehouse.catalog.compaction import (
     ACTION,
@@ -37,11 +38,17 @@ from impl.components.lakehouse.catalog.entries import (
 )
 from impl.components.lakehouse.catalog.errors import CatalogError, Forbidden, NoSuchFile
 from impl.components.lakehouse.catalog.files import JobFiles, key_of
+from impl.components.lakehouse.catalog.filters import unknown_principals
 from impl.components.lakehouse.catalog.formats import jobs
+from impl.components.lakehouse.catalog.formats.tables import refusing
 from impl.components.lakehouse.catalog.resources import Resource
+from impl.components.lakehouse.catalog.restrictions import leftovers, lift, restrict
+from impl.components.lakehouse.catalog.store import Transaction
 from impl.components.lakehouse.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, IcebergCall, operation
 
 FILTERS_MAX: Final = 50
+PRINCIPALS_MAX: Final = 100
+"""The maximum number of principals in one data filter. Each may be looked up whenever the table is loaded."""
 _Short = Annotated[str, msgspec.Meta(max_length=256)]
 
 
@@ -67,7 +74,7 @@ class _Encryption(Document, frozen=True):
 
 
 class _Filter(Document, frozen=True):
-    principals: tuple[str, ...]
+    principals: Annotated[tuple[str, ...], msgspec.Meta(max_length=PRINCIPALS_MAX)]
     allowed_columns: tuple[str, ...] | None = None
     excluded_columns: tuple[str, ...] = ()
     row_filter: Annotated[str, msgspec.Meta(max_length=2000)] = ""
@@ -87,7 +94,9 @@ def _everywhere(ending: str) -> list[str]:
 @operation("PUT", *_everywhere("policy"))
 async def put_policy(call: IcebergCall) -> Response:
     """Replace the policy of a warehouse, namespace, table or view. A null policy removes it. Roles are kept."""
-    resource, policy = (await call.resource()).require("PutPolicy"), call.body(_Policy).policy
+    resource, policy = await (await call.resource()).require_to_grant("PutPolicy"), call.body(_Policy).policy
+    with refusing("The policy is not valid"):
+        parse_json(call.content.decode())  # Decoding the body has kept only the last of two equal keys.
     text = "" if policy is None else policy if isinstance(policy, str) else msgspec.json.encode(policy).decode()
     bindings = {"": () if policy is None else await _bindings(call, text)}
     await call.edit(
@@ -99,7 +108,7 @@ async def put_policy(call: IcebergCall) -> Response:
 @operation("PUT", *_everywhere("role-binding"))
 async def put_role_binding(call: IcebergCall) -> Response:
     """Replace the principals of one role on a warehouse, namespace, table or view. Policy and other roles are kept."""
-    resource, asked = (await call.resource()).require("PutPolicy"), call.body(_Binding)
+    resource, asked = await (await call.resource()).require_to_grant("PutPolicy"), call.body(_Binding)
     if asked.role not in policies.ROLES:
         raise CatalogError(f"there is no role {asked.role[:50]!r}; use one of {', '.join(policies.ROLES)}")
     bindings = await _bindings(call, policies.of_role(asked.role, asked.principals)) if asked.principals else ()
@@ -170,7 +179,8 @@ async def get_tags(call: IcebergCall) -> Response:
 @operation("PUT", *_everywhere("tags"))
 async def put_tags(call: IcebergCall) -> Response:
     """Replace the tags of the warehouse, namespace, table or view in the URL."""
-    await call.edit(await call.resource(), "PutTags", lambda entry: replace(entry, tags=call.body(_Tags).tags))
+    resource = await (await call.resource()).require_to_grant("PutTags")
+    await call.edit(resource, "PutTags", lambda entry: replace(entry, tags=call.body(_Tags).tags))
     return NO_CONTENT
 
 
@@ -209,7 +219,7 @@ async def put_encryption_policy(call: IcebergCall) -> Response:
 
 @operation("POST", TABLE + "/data-filters")
 async def create_data_filter(call: IcebergCall) -> Response:
-    """Hide rows or columns from some principals. Columns that are added later are hidden, too."""
+    """Hide rows or columns from some principals. Columns and fields that are added later are hidden, too."""
     table, asked = (await call.resource()).require("PutDataFilter"), call.body(_Filter)
     denial = policies.parse(policies.of_role("TableReader", asked.principals, "Deny"), "the filter")
     if group := next((name for name in asked.principals if ":group/" in name), None):
@@ -226,13 +236,18 @@ async def create_data_filter(call: IcebergCall) -> Response:
     key = call.idempotency_key  # a retry must get the id that the first attempt has stored
     id_ = key.digest.hex() if key else call.catalog.random.token()
     new = DataFilter(id_[:16], whom, columns, asked.row_filter, ids, unique_ids)
+    if unknown := await unknown_principals(new, call.catalog.directory):
+        raise CatalogError(f"{unknown[0][:200]!r} does not exist; name an account, or the ARN of a user or a role")
 
-    def added(entry: CatalogEntry) -> CatalogEntry:
-        if len(entry.filters) >= FILTERS_MAX:
+    async def add(transaction: Transaction[CatalogEntry]) -> None:
+        now = (await table.within(transaction)).require("PutDataFilter")
+        if len(now.entry.filters) >= FILTERS_MAX:
             raise CatalogError(f"the table has {FILTERS_MAX} data filters already; delete one")
-        return replace(entry, filters=(*entry.filters, new))
+        entry = replace(now.entry, filters=(*now.entry.filters, new))
+        transaction.put(table.path, entry)
+        await restrict(now.having(entry))
 
-    await call.edit(table, "PutDataFilter", added)
+    await call.change(table.path, add)
     return json_response(200, new)
 
 
@@ -244,14 +259,18 @@ async def list_data_filters(call: IcebergCall) -> Response:
 
 @operation("DELETE", TABLE + "/data-filters/{id}")
 async def delete_data_filter(call: IcebergCall) -> Response:
-    """Remove a data filter."""
+    """Remove a data filter, or else what a failed removal has left of it in the bucket."""
+    table, id_ = (await call.resource()).require("PutDataFilter"), call.segments["id"]
 
     def removed(entry: CatalogEntry) -> CatalogEntry:
-        if (kept := tuple(each for each in entry.filters if each.id != call.segments["id"])) == entry.filters:
-            raise NoSuchFile(f"the table has no data filter {call.segments['id'][:50]}")
+        if (kept := tuple(each for each in entry.filters if each.id != id_)) == entry.filters:
+            raise NoSuchFile(f"the table has no data filter {id_[:50]}")
         return replace(entry, filters=kept)
 
-    await call.edit(await call.resource(), "PutDataFilter", removed)
+    if left := await leftovers(table, id_):
+        await lift(call.warehouse, left.__contains__)
+    elif before := await call.edit(table, "PutDataFilter", removed):
+        await lift(call.warehouse, lambda each: (each.table, each.id) == (before.id, id_))
     return NO_CONTENT
 
 

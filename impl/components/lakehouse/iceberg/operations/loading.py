@@ -3,7 +3,6 @@
 All of them go through `visible`, so a caller to whom a data filter applies gets a filtered copy of the table.
 """
 
-import re
 from functools import partial
 from typing import Final
 from urllib.parse import quote
@@ -11,17 +10,16 @@ from urllib.parse import quote
 import msgspec
 
 from impl.api.http.exchange import Response, json_response
-from impl.components.lakehouse.catalog.commits import MetadataFile, digest, read_version, visible
-from impl.components.lakehouse.catalog.entries import SEPARATOR, CatalogEntry
+from impl.components.lakehouse.catalog.commits import MetadataFile, read_version, visible
+from impl.components.lakehouse.catalog.entries import SEPARATOR, CatalogEntry, digest
 from impl.components.lakehouse.catalog.files import Files, JobFiles
 from impl.components.lakehouse.catalog.formats import jobs
 from impl.components.lakehouse.catalog.formats.tables import Json
-from impl.components.lakehouse.catalog.resources import Resource
+from impl.components.lakehouse.catalog.resources import GENERATED, Resource
 from impl.components.lakehouse.iceberg.operations import delegation
 from impl.components.lakehouse.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, IcebergCall, operation
 
 _REPORTS: Final = ("scan-report", "commit-report")
-_GENERATED: Final = re.compile(r".*?/[0-9a-f]{32}(?=/)")
 
 
 @operation("GET", TABLE, VIEW)
@@ -36,7 +34,7 @@ async def load(call: IcebergCall) -> Response:
         job = partial(jobs.only_referenced_snapshots, location)
         version = MetadataFile(location, await call.catalog.run(job, JobFiles(files.at(location))))
     else:
-        version = await read_version(files.at(location), location)
+        version = await read_version(call.catalog, files.at(location), location)
     return await loaded(call, resource, files, version)
 
 
@@ -52,7 +50,7 @@ async def load_credentials(call: IcebergCall) -> Response:
 async def sign_request(call: IcebergCall) -> Response:
     """Sign one S3 request for a file of a table. The table may be staged, that is, not yet committed."""
     table, asked = (await call.resource()).require("LoadTable"), call.body(delegation.Unsigned)
-    generated = _GENERATED.match(asked.location) if table.found is None else None
+    generated = GENERATED.match(asked.location) if table.found is None else None
     if generated and await call.catalog.store.get(call.warehouse.staged_path(table.name, generated[0])):
         table = table.having(CatalogEntry("table", location=generated[0], is_managed=True)).require("CreateTable")
     files, _ = await visible(table, asked.location)

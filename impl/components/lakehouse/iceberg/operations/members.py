@@ -26,6 +26,7 @@ from impl.components.lakehouse.catalog.files import Files, JobFiles
 from impl.components.lakehouse.catalog.formats import jobs
 from impl.components.lakehouse.catalog.formats.tables import Json
 from impl.components.lakehouse.catalog.resources import Resource
+from impl.components.lakehouse.catalog.restrictions import lift, restrict
 from impl.components.lakehouse.catalog.store import Transaction
 from impl.components.lakehouse.iceberg.operations.call import (
     NAMESPACE,
@@ -119,7 +120,7 @@ async def register(call: IcebergCall) -> Response:
     named.check_choice(asked.metadata_location, call.namespace)
     file = call.warehouse.own_files(asked.metadata_location)
     location = await call.catalog.run(partial(jobs.validate, kind, asked.metadata_location), JobFiles(file))
-    version = await read_version(file, asked.metadata_location)
+    version = await read_version(call.catalog, file, asked.metadata_location)
     named.check_choice(location, call.namespace)
     named.check_prefixes(location)
     _check_home(version.location, location)
@@ -131,18 +132,17 @@ async def register(call: IcebergCall) -> Response:
             old = now.require(f"Drop{kind.title()}").entry
         else:
             await take_name(named, transaction)
-        transaction.put(
-            named.path,
-            replace(
-                entry,
-                policy=old.policy,
-                roles=old.roles,
-                bindings=old.bindings,
-                creation_id=old.creation_id,
-                tags=old.tags,
-                filters=old.filters,
-            ),
+        new = replace(
+            entry,
+            policy=old.policy,
+            roles=old.roles,
+            bindings=old.bindings,
+            creation_id=old.creation_id,
+            tags=old.tags,
+            filters=old.filters,
         )
+        await restrict(named.having(new))
+        transaction.put(named.path, new)
         return version
 
     return await _added(call, named.having(entry), add)
@@ -157,10 +157,12 @@ async def rename(call: IcebergCall) -> Response:
     target = (await call.find(kind, asked.destination.whole)).having(None).require(f"Create{kind.title()}")
 
     async def move(transaction: Transaction[CatalogEntry]) -> None:
-        entry = (await source.within(transaction)).require(*actions).entry
+        now = (await source.within(transaction)).require(*actions)
+        entry = now.entry
         if (other := await transaction.get(target.path)) is not None:
             names = f"{dotted(source.name)} to {dotted(target.name)}"
             raise AlreadyExists(f"Cannot rename {names}. {other.kind.title()} already exists")
+        await now.check_rename(target.having(entry))
         if source.parent_path != target.parent_path:
             target.check_prefixes(entry.location)
             await count(source, -1, transaction)
@@ -179,20 +181,22 @@ async def drop(call: IcebergCall) -> Response:
     named, purges = await call.resource(), call.query.get("purgeRequested", "").lower() == "true"
     action = f"Drop{named.kind.title()}"
 
-    async def remove(transaction: Transaction[CatalogEntry]) -> list[tuple[Files, str]]:
+    async def remove(transaction: Transaction[CatalogEntry]) -> tuple[Resource, list[tuple[Files, str]]]:
         resource = await named.within(transaction)
         _ = resource.require(action).entry
         await count(resource, -1, transaction)
         transaction.put(resource.path, None)
-        return await to_purge(resource, action) if purges else []
+        return resource, await to_purge(resource, action) if purges else []
 
-    purged = await call.change(named.require(action).parent_path, remove)
+    dropped, purged = await call.change(named.require(action).parent_path, remove) or (None, [])
     call.catalog.metrics.observe(named.label, {})
-    for files, location in purged or ():
+    for files, location in purged:
         try:
             await files.delete(location)
         except AmberioError as error:
             raise OutcomeUnknown(f"dropped, but files are left in {files.directory}; delete them: {error}") from None
+    if dropped is not None and dropped.entry.filters:
+        await lift(call.warehouse, dropped.owns)
     return NO_CONTENT
 
 

@@ -137,8 +137,14 @@ class Link:
 
 
 def parse_keys(segment: bytes) -> dict[str, str]:
-    """Parse the NUL-terminated `key=value` pairs in the data segment of a login or text request."""
-    pairs = (pair.partition("=") for pair in segment.decode(errors="replace").split("\0") if pair)
+    """Parse the NUL-terminated `key=value` pairs in the data segment of a login or text request.
+
+    Raises ProtocolViolation if they are not UTF-8.
+    """
+    try:
+        pairs = (pair.partition("=") for pair in segment.decode().split("\0") if pair)
+    except UnicodeDecodeError:
+        raise ProtocolViolation("iSCSI keys that are not UTF-8") from None
     return {key: value for key, _, value in pairs}
 
 

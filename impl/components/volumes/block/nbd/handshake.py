@@ -126,6 +126,8 @@ class _Handshake:
                 await self._respond(payload)
             except struct.error:
                 self._reply(Reply.INVALID, b"the option is cut short")
+            except UnicodeDecodeError:
+                self._reply(Reply.INVALID, b"the name is not UTF-8")
             except AmberioError as error:
                 self._reply(_REFUSALS.get(type(error), Reply.SHUTDOWN), str(error).encode())
         return self._result
@@ -210,7 +212,10 @@ class _Handshake:
         """Open the export that the legacy NBD_OPT_EXPORT_NAME names. It has no error reply, so errors are raised."""
         if self._needs_tls or self._replies is Replies.EXTENDED:
             raise ProtocolViolation("NBD_OPT_EXPORT_NAME without TLS, or with extended headers")
-        name = payload.decode(errors="replace")
+        try:
+            name = payload.decode()
+        except UnicodeDecodeError:
+            raise ProtocolViolation("an NBD export name that is not UTF-8") from None
         export = await self._gateway.find(name, self._client)
         await self._open(name, export)
         self._connection.send(struct.pack("!QH", export.size_bytes, flags_of(export, self._replies)), padding)
@@ -224,7 +229,10 @@ class _Handshake:
 
 
 def _text(payload: bytes) -> tuple[str, bytes]:
-    """Split a payload into its leading length-prefixed string and the rest. Raises struct.error if it is too short."""
+    """Split a payload into its leading length-prefixed string and the rest.
+
+    Raises struct.error if the payload is too short, and UnicodeDecodeError if the string is not UTF-8.
+    """
     (length,) = struct.unpack_from("!I", payload)
     (text,) = struct.unpack_from(f"{length}s", payload, 4)
-    return text.decode(errors="replace"), payload[4 + length :]
+    return text.decode(), payload[4 + length :]

@@ -12,6 +12,7 @@ from impl.components.volumes.disk import Export, VolumeDevice
 from impl.components.volumes.errors import VolumeDenied, VolumeLost
 from impl.components.volumes.gateway import Gateway
 from impl.components.volumes.log.journal import SECTOR_BYTES
+from impl.components.volumes.log.runs import BlockRun
 
 FLUSH, WRITE, READ, COMPARE, WRITE_ZEROES, DATASET_MANAGEMENT = 0, 1, 2, 5, 8, 9
 DEALLOCATE: Final = 4
@@ -115,6 +116,5 @@ async def _deallocate(disk: VolumeDevice, command: Command) -> None:
     if len(command.received) < size_bytes:
         raise NvmeError(Status.INVALID_DATA_LENGTH)
     if command.dword(11) & DEALLOCATE:
-        for count, block in struct.iter_unpack("<4xIQ", command.received[:size_bytes]):
-            await disk.discard(block * SECTOR_BYTES, (block + count) * SECTOR_BYTES)
-        await disk.flush()
+        ranges = struct.iter_unpack("<4xIQ", command.received[:size_bytes])
+        await disk.write_all(BlockRun(block * SECTOR_BYTES, (block + count) * SECTOR_BYTES) for count, block in ranges)

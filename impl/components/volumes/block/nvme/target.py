@@ -79,7 +79,10 @@ class NvmeServer:
             raise ProtocolViolation("an NVMe command before Connect")
         queue.id, queue.entries = command.number(42, 2), command.number(44, 2) + 1
         number, *padded = struct.unpack("<16xH238x256s256s256x", command.received)
-        subsystem, host = (name.partition(b"\0")[0].decode(errors="replace") for name in padded)
+        try:
+            subsystem, host = (name.partition(b"\0")[0].decode() for name in padded)
+        except UnicodeDecodeError:
+            raise NvmeError(Status.CONNECT_INVALID_PARAMETERS) from None
         if not queue.id:
             created = await self._create(subsystem, host)
             created.features[KEEP_ALIVE_MS] = command.dword(12)

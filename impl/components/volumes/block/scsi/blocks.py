@@ -16,7 +16,7 @@ from impl.components.volumes.block.scsi.task import (
 from impl.components.volumes.disk import STATUS_BYTES_MAX
 from impl.components.volumes.log.journal import SECTOR_BYTES
 from impl.components.volumes.log.objects import MIB
-from impl.components.volumes.log.runs import alternating
+from impl.components.volumes.log.runs import BlockRun, alternating
 
 BYTCHK, NDOB, UNMAP = 0x02, 0x01, 0x08
 ANY_COUNT: Final = 2**32
@@ -84,12 +84,9 @@ async def write_same(task: Task) -> None:
     start, end = task.blocks(WRITE_SAME_BLOCKS_MAX)
     require(start < end)
     block = _exactly(task, 0 if task.cdb[1] & NDOB else SECTOR_BYTES)
-    if not any(block):
-        await task.disk.discard(start, end)
-    else:
-        for at in range(start, end, MIB):
-            await task.disk.write(at, block * (min(MIB, end - at) // SECTOR_BYTES))
-    await task.disk.flush()
+    pieces = ((at, min(at + MIB, end)) for at in range(start, end, MIB))
+    copies = (BlockRun(low, high, block * ((high - low) // SECTOR_BYTES)) for low, high in pieces)
+    await task.disk.write_all(copies if any(block) else [BlockRun(start, end)])
 
 
 async def unmap(task: Task) -> None:
@@ -101,9 +98,7 @@ async def unmap(task: Task) -> None:
     ranges = [task.range_of(block, count) for block, count in descriptors]
     require(len(ranges) <= UNMAP_DESCRIPTORS_MAX, Sense.INVALID_PARAMETER)
     require(sum(count for _, count in descriptors) <= UNMAP_BLOCKS_MAX, Sense.INVALID_PARAMETER)
-    for start, end in ranges:
-        await task.disk.discard(start, end)
-    await task.disk.flush()
+    await task.disk.write_all(BlockRun(start, end) for start, end in ranges)
 
 
 async def get_lba_status(task: Task) -> bytes:

@@ -122,7 +122,8 @@ async def read_full_status(task: Task) -> bytes:
 async def reserve_out(task: Task) -> None:
     """Execute SCSI PERSISTENT RESERVE OUT, which changes the volume's registrations or its reservation.
 
-    The change is stored in the volume catalog, and the other affected initiators get a unit attention.
+    The change is stored in the volume catalog, and the other affected initiators get a unit attention. Like a
+    write, the command completes only once a write-through origin has the change.
     """
     require(not task.disk.is_read_only, Sense.WRITE_PROTECTED)
     parameters = task.take(task.number(5, 9))
@@ -146,6 +147,7 @@ async def reserve_out(task: Task) -> None:
                 other.abort()
         elif old.type in FOR_REGISTRANTS and new.type != old.type:
             other.attention = Sense.RESERVATIONS_RELEASED
+    await task.disk.catalog.await_origin()
 
 
 def _after(state: Reservations, request: _Request) -> Reservations:

@@ -235,6 +235,23 @@ async def connect_to_discovery(client: Client) -> None:
     assert await client.take("<150xH") == (0,)
 
 
+def test_a_name_that_is_not_utf_8_is_refused_by_each_protocol() -> None:
+    async def check() -> None:
+        async with client_of(lambda rig: NbdServer(rig.gateway, is_anonymous=True).serve) as client:
+            client.send((3).to_bytes(4) + option(7, b"\0\0\0\1\xe4\0\0") + option(1, b"\xe4"))
+            assert (await client.reader.read()).endswith(b"the name is not UTF-8")
+        async with client_of(lambda rig: IscsiServer(rig.gateway, VolumeSettings(("iscsi",)), {}).serve) as client:
+            text = f"InitiatorName=iqn.ä\0TargetName={PREFIX}v\0".encode("latin-1")
+            client.send(struct.pack(">BB2xI40x", 0x43, 0x87, len(text)) + text + bytes(-len(text) % 4))
+            assert await client.reader.read(1) == b""
+        async with client_of(lambda rig: NvmeServer(rig.gateway, {"n1": Address("127.0.0.1", 1)}).serve) as client:
+            client.send(struct.pack("<4BI120x", 0, 0, 128, 0, 128))
+            client.send(capsule(b"\x7f\0\0\0\1", struct.pack("256x256s512s", DISCOVERY.encode(), b"nqn.\xe4")))
+            assert await client.take("<150xH") != (0,)
+
+    asyncio.run(check())
+
+
 def test_nvme_discovery_takes_none_of_the_ports_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
     async def check() -> None:
         async with client_of(lambda rig: NvmeServer(rig.gateway, {"n1": Address("n1", 4420)}).serve) as client:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from impl.base.errors import AmberioError
 from impl.base.model import NOTHING_AFTER, Ballot, Head, Register, Rows, Unshipped, present
 from impl.base.summary import summary_of
+from impl.protocol.order import position
 from impl.storage.digests import path_hash
 from impl.storage.listing import unpacked
 from impl.storage.store import Store
@@ -232,14 +233,14 @@ class QueryAudit:
 
         async def unshipped(after: tuple[int, str]) -> tuple[list[Unshipped], tuple[int, str] | None]:
             page = await store.queries.unshipped(after, self._limit)
-            return page, (page[-1].since_ms, page[-1].path) if page else None
+            return page, (page[-1].stamp, page[-1].path) if page else None
 
         waiting = [
-            Unshipped(each.head.updated_at_ms, path, self._slots[path], each.head.size_bytes)
+            Unshipped(position(each), path, self._slots[path], each.head.queued_bytes)
             for path, each in rows
             if each.head and each.waits_for_origin
         ]
-        waiting.sort(key=lambda each: each.since_ms)
+        waiting.sort(key=lambda each: each.stamp)
         yield "what waits for the origin", await self._pages(unshipped, NOTHING_AFTER), waiting
         unfinalized = [(path, each.archived) for path, each in rows if each.archived and not each.is_finalized]
         yield "what is not finalized", await self._short_pages(store.queries.unfinalized), unfinalized

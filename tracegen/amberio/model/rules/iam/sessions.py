@@ -137,7 +137,8 @@ def _assume(request: Request, caller: Principal, session: Session) -> Document:
     keys = {**calls.keys_of(request, role), "sts:ExternalId": request["ExternalId"], "sts:RoleSessionName": name}
     trust = bound(role.fields[calls.TRUST], role.bindings)
     for action in _actions(request, session):
-        request.require(caller.may(action, role.arn, role.account, keys, policy=trust, is_trust=True), DENIED)
+        policy = _naming_subjects(trust) if action == "sts:AssumeRoleWithWebIdentity" else trust
+        request.require(caller.may(action, role.arn, role.account, keys, policy=policy, is_trust=True), DENIED)
     duration_s = _duration_s(request, HOUR_S, HOUR_S if session.roles else role.fields["MaxSessionDuration"])
     limits = tuple(filter(None, (*session.limits, _limit(request, role.account))))
     session = replace(session, account=role.account, roles=(*session.roles, role.id), name=name, limits=limits)
@@ -145,6 +146,16 @@ def _assume(request: Request, caller: Principal, session: Session) -> Document:
     arn, user_id = _names(request.state, session)
     user, source = {"Arn": arn, "AssumedRoleId": user_id}, session.keys["aws:SourceIdentity"]
     return {**_issue(request, session, duration_s), "AssumedRoleUser": user, "SourceIdentity": source}
+
+
+def _naming_subjects(trust: Document) -> Document:
+    """Return a trust policy without the grants that name no subject, because those admit no token."""
+
+    def counts(statement: Document) -> bool:
+        equal = statement.get("Condition", {}).get("StringEquals", ())
+        return statement["Effect"] == "Deny" or any(key.endswith(":sub") for key in equal)
+
+    return {**trust, "Statement": list(filter(counts, trust["Statement"]))}
 
 
 def _actions(request: Request, session: Session) -> list[str]:

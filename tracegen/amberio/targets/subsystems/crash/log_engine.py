@@ -7,7 +7,7 @@ component as they run, and some recoveries are themselves crashed.
 
 import random
 from collections.abc import Callable, Iterator
-from itertools import chain, groupby, product
+from itertools import chain, product
 from operator import attrgetter
 from typing import Final, NamedTuple, Protocol
 
@@ -50,8 +50,7 @@ class Subject(NamedTuple):
     Attributes:
         work: Runs the workload, and returns the successive states that `recover` may find.
         recover: Opens the component on the given files, and returns its state.
-        is_only_copy: Whether the data exists nowhere else. If so, bit rot may silently lose only the last step, which
-            looks as if a crash had torn it.
+        is_only_copy: Whether the data exists nowhere else. If so, a recovery after bit rot must find the last state.
     """
 
     name: str
@@ -73,7 +72,7 @@ def try_crashes(seed: int) -> tuple[int, list[str]]:
             expected = workload(files, rng)
         except FAILURES as error:
             return count, [f"the {name} fails without a power cut: {error!r}"]
-        after_bit_rot = [state for state, _ in groupby(expected)][-2:] if is_only_copy else expected
+        after_bit_rot = expected[-1:] if is_only_copy else expected
         for anomaly in chain(_anomalies(files, recover, expected, rng), _bit_rot(files, recover, after_bit_rot, rng)):
             count += 1
             if anomaly:

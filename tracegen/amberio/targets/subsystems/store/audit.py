@@ -111,7 +111,7 @@ def _audit_totals(process: StoreProcess, rows: dict[str, Register], cache_bytes:
     )
     heads = [row.head for row in model.rows.values() if row.waits_for_origin]
     refused = sum(row.quarantined is not None for row in model.rows.values())
-    expected = len(heads), sum(head.size_bytes for head in heads if head), refused
+    expected = len(heads), sum(head.queued_bytes for head in heads if head), refused
     backlog = store.registers.backlog
     if not process.failing:  # a corrupt row on a disk that fails may never be counted again
         model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), expected)
