@@ -7,12 +7,14 @@ The program ends as soon as its standard input is closed, so it cannot outlive i
 disconnects before the response, because there is no other way to stop TLC. It imports nothing of the checker.
 
 TLC expects a new JVM for each run, and has static state. That state was listed with `javap -p -c` for one jar,
-`resident.JAR_DIGEST`, and is of three kinds:
+`resident.JAR_DIGEST`, and is of four kinds:
 
 - The table of interned strings. It records where each name is defined, and decides the order of strings, and thus the
   result of CHOOSE. `_StaticState` restores the table before each run.
 - Options, the current checker, the current spec, and the warnings that TLC has printed and would not repeat.
   `_StaticState` restores them too. Thread-local values are new, because each run has its own thread.
+- The pool of file buffers. After some errors, TLC closes a file twice, and so puts its buffer into the pool twice. Two
+  files of a later run would then overwrite each other's contents. `_StaticState` empties the pool.
 - State that TLC itself initialises in each run: SANY's configuration and context, the model values, and the polynomial
   for fingerprints.
 """
@@ -61,6 +63,7 @@ STATEFUL_CLASSES: Final = (
     "tlc2.tool.TLCState",
     "tlc2.tool.TLCStateMut",
     "tlc2.tool.liveness.LiveWorker",
+    "tlc2.util.BufferedRandomAccessFile",
     "util.UniqueString",
 )
 """The Java classes whose static variables hold the state of a TLC run, and must be restored before the next run."""

@@ -52,6 +52,15 @@ def test_no_run_affects_a_later_one(tool: tlc.Tool, tmp_path: Path) -> None:
     assert tool.resident.runs - before == 2 * len(CONFLICTING)
 
 
+def test_files_that_a_failed_run_closed_twice_do_not_spoil_a_later_run(tool: tlc.Tool, tmp_path: Path) -> None:
+    body = r"VARIABLE x  Init == x = 0  Next == x' = (x + 1) % 2000  Grows == [](x = 1 => <>(x > 0))"
+    for _ in range(3):
+        assert run(tool, tmp_path, ("VARIABLE x  Init == x = 0  Next == x' = 1 \\div x", "")).error
+        assert run(tool, tmp_path, (r"VARIABLE x  Init == x = 0  Next == x' = x  I == x = 1", "INVARIANT I")).violated
+        later = run(tool, tmp_path, (body, "PROPERTY Grows"))
+        assert (later.distinct, later.violated, later.error) == (2000, None, None)
+
+
 def test_a_jvm_that_is_late_or_killed_is_replaced(tool: tlc.Tool, tmp_path: Path) -> None:
     assert run(tool, tmp_path, ENDLESS, 0.3).timed_out
     assert run(tool, tmp_path, COUNTER).distinct == 6
