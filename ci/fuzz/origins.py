@@ -13,6 +13,7 @@ from impl.base.errors import InvalidArgument, OriginError, RangeNotSatisfiable
 from impl.origin.bucket.interface import ListOptions, OriginCondition
 from impl.origin.bucket.s3 import S3Bucket
 from impl.origin.client.client import OriginClient
+from impl.origin.client.cursors import Reach
 from impl.origin.client.link import OriginLink
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.client.transport import HttpRequest
@@ -50,7 +51,7 @@ def _document(read: Callable[[bytes], object]) -> _Read:
 _READS: Final[Sequence[tuple[_Read, bytes]]] = (
     (_document(parse), b'200\n\n<DeleteResult xmlns="s3"><Deleted><Key>a&amp;</Key></Deleted></DeleteResult>'),
     (_document(parse), b"503\nretry-after:1\n\n<Error><Code>SlowDown</Code><Message>&#65;</Message></Error>"),
-    (lambda client, _: list_page(client, PageQuery("", "", 9, is_grouped=True), max_age_s=0), _LIST),
+    (lambda client, _: list_page(client, PageQuery("", "", 9, is_grouped=True), Reach()), _LIST),
     (lambda _, s3: s3.list_objects("a", "a", 9, ListOptions(), lambda send: send()), _LIST),
     (lambda _, s3: s3.list_objects("", None, 9, ListOptions(is_grouped=True), lambda send: send()), _LIST),
     (lambda client, _: describe(client, "k"), b"200%b\n\n" % _OBJECT),
@@ -138,7 +139,7 @@ def _step(table: IndexTable, letter: str, keys: list[str], objects: set[str], fo
         case _:
             raise InvalidArgument("there is no such step")
     for fact in facts:
-        table.install([fact], _NOTE, is_list=letter == "l")
+        table.install([fact], _NOTE, "list" if letter == "l" else "other")
         if fact.description == ABSENT:
             objects -= {key for key in objects if key in fact}
             for folder in [each for each in folders if each in fact or each in around]:

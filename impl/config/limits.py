@@ -327,7 +327,7 @@ class AdvancedSettings(Section, frozen=True):
     cache_generations_max: Positive = 10_000
     """The number of recent changes to the cache's index that a node remembers.
 
-    A response of an origin is not cached if more changes than this have happened since its request.
+    Older changes are merged with those of neighbouring keys, which may keep a late page of a list out of the cache.
     """
     receiver_wait_s: Annotated[float, Range(0)] = 30.0
     """The time for which rebuilding a dead node's slots waits for an intended recipient that is down.

@@ -32,6 +32,7 @@ from impl.origin.pages.calls import CacheCall, CacheCalls
 from impl.origin.pages.pages import Pages
 from impl.origin.pages.ranges import Ranges
 from impl.origin.pages.written import ProvisionalItems, WrittenPages
+from impl.origin.shared.bookmarks import BookmarkSeal
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import Misses, body_of
@@ -60,6 +61,7 @@ class Cache(Job):
         self.store = store
         self._context = context
         self.origins = origins
+        self.seal = BookmarkSeal(context.settings.auth.cluster_secret)
         self.turns = Turns(context)
         origins.follow_links(self.turns.serve)
         self._calls = CacheCalls(context, self.respond)
@@ -75,7 +77,7 @@ class Cache(Job):
         self.index = Index(Terms(context, registers), self._calls, trace, context.random)
         self.replica = IndexReplica(store, trace, context.clock, context.random, advanced)
         misses = Misses(context.topology.node_id, self._ranges, self.pages)
-        self._lookups = Lookups(self.index, self._calls, origins, misses, context.clock)
+        self._lookups = Lookups(self.index, self._calls, origins, misses)
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
         """Return the handle through which one request reads and writes a bucket whose origin is in shared mode."""
@@ -154,8 +156,6 @@ class Cache(Job):
                 return await self.replica.scan(call)
             case calls.TakeNote():
                 return await self.replica.note(call)
-            case calls.FindDoubts():
-                return await self.replica.doubts(call)
             case calls.Publish():
                 return await self.replica.publish(call)
             case calls.AbandonWrite():

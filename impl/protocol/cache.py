@@ -15,19 +15,22 @@ few nodes are the replicas of the index, and a miss, a list and a write all take
 
 Only then does the client get its response. A later request uses the index only where a majority of the replicas agree.
 
+A later page of a list is published under the notes of its first page, because the origin may serve both from one
+snapshot. A list shows neither headers nor whether an object may still be read, so an entry has a second age for reads,
+which no list renews.
+
 No client sees the response to a *background* request, so that response need not remove anything. A replica ignores it
 for the keys that have changed or are being written, as if the call had been lost. It thus never makes a key unknown.
 """
 
 import math
 from bisect import bisect_left, bisect_right
-from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from email.utils import format_datetime
 from enum import IntEnum
 from functools import lru_cache, reduce
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from typing import Final, Literal
 
 import msgspec
@@ -71,6 +74,13 @@ class Note(msgspec.Struct, frozen=True, array_like=True, gc=False):
     generation: int
     monotonic_s: float
     wall_ms: int
+
+
+class ListStart(msgspec.Struct, frozen=True, array_like=True):
+    """The exchange with which a listing of an origin began: its id in traces, and the note of each replica."""
+
+    request: str
+    notes: tuple[tuple[str, Note], ...]
 
 
 class Presumed(IntEnum):
@@ -156,15 +166,29 @@ class Suspicion(IntEnum):
 
 
 class Entry(Fact, frozen=True):
-    """A fact in a replica's index, with the note that the replica took before the origin was asked."""
+    """A fact in a replica's index, with the note that the replica took before the origin was asked.
+
+    `read` is the note of the last response about the first key that was not a list, or None if there was none.
+    """
 
     description: Description
     note: Note
     suspicion: Suspicion = Suspicion.NONE
+    read: Note | None = None
 
     def within(self, start: str, stop: str) -> "Entry":
         """Return the entry for a part of this range."""
-        return replace(self, start=start, stop=stop, description=self.description if start == self.start else ABSENT)
+        if start == self.start:
+            return replace(self, stop=stop)
+        return Entry(start, stop, ABSENT, self.note, self.suspicion)
+
+
+Source = Literal["object", "list", "denial", "other"]
+"""The kind of an origin's response.
+
+An "object" is the response about one key, which the checker compares with the origin's log. A "denial" is an
+AccessDenied for one key, whose fact has no description.
+"""
 
 
 class Observation(msgspec.Struct, frozen=True, array_like=True):
@@ -172,18 +196,18 @@ class Observation(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         facts: The facts about disjoint ranges, in order.
-        source: The kind of response. A "list" renews the known headers of the objects that it shows. An "object" is the
-            response about one key, which the checker compares with the origin's log.
         folders: The folders that contain at least one object.
         is_exclusive: Whether this is the response of an origin in an exclusive mode. Its folders and absences then do
             not contradict each other: the cluster's own changes are published before their registers are forgotten, and
             those of other writers need to show only after the TTL.
+        may_hide: Whether this is a list of a shared origin that may omit keys although it serves them.
     """
 
     facts: list[Fact]
-    source: Literal["object", "list", "other"] = "other"
+    source: Source = "other"
     folders: list[str] = []
     is_exclusive: bool = False
+    may_hide: bool = False
 
     @classmethod
     def of_keys(cls, keys: Mapping[str, Description | None]) -> "Observation":
@@ -199,10 +223,14 @@ class Observation(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Freshness(msgspec.Struct, frozen=True, array_like=True):
-    """The entries that a reader accepts: those younger than `max_age_s`, with at most the given suspicion."""
+    """The entries that a reader accepts: those younger than `max_age_s`, with at most the given suspicion.
+
+    If `needs_read` is true, the age is that of `Entry.read`, so that lists do not count.
+    """
 
     max_age_s: float
     suspicion: Suspicion = Suspicion.NONE
+    needs_read: bool = False
 
     @property
     def may_be_stale(self) -> bool:
@@ -212,7 +240,12 @@ class Freshness(msgspec.Struct, frozen=True, array_like=True):
     def accepts(self, entry: Entry, now: Note) -> bool:
         """Return whether a replica in the state `now` may report an entry to this reader (spec: Read)."""
         is_valid = entry.note.term == now.term and entry.suspicion <= self.suspicion
-        return is_valid and age_s(entry.note, now) < self.max_age_s
+        return is_valid and self.age_s(entry, now) < self.max_age_s
+
+    def age_s(self, entry: Entry, now: Note) -> float:
+        """Return the age that an entry has for this reader."""
+        note = entry.read if self.needs_read else entry.note
+        return math.inf if note is None else age_s(note, now)
 
 
 ANY_AGE: Final = Freshness(math.inf, Suspicion.OBJECT)
@@ -267,22 +300,13 @@ class Page(msgspec.Struct, frozen=True):
         """Return only what this page shows of its own names, for a page that may have omitted others."""
         return Observation(Observation.of_keys(self.objects).facts, "list", self.folders)
 
-    def corrected(self, query: PageQuery, current: Mapping[str, "Page"], until: str | None) -> "Page":
-        """Return this page with the current state of some names, up to the name `until` unless that is None.
-
-        `current` has, for each of those names, the first page of a new list with that name as its prefix.
-        """
-        objects = {key: each for key, each in self.objects.items() if key not in current}
-        folders = {folder for folder in self.folders if folder not in current}
-        for name, page in current.items():
-            if query.folder_of(name) and (page.objects or page.folders):
-                folders.add(name)
-            elif name in page.objects:
-                objects[name] = page.objects[name]
-        names = sorted(name for name in (*objects, *folders) if until is None or name <= until)
-        if names and (until is not None or len(names) > query.limit):
-            until = (names := names[: query.limit])[-1]
-        return Page({key: objects[key] for key in names if key in objects}, sorted(folders & {*names}), until)
+    def omissions(self, query: PageQuery) -> Observation:
+        """Return the rest of `observation`: the keys that this page does not have."""
+        gaps = (
+            Fact(next_key(fact.start), fact.stop, ABSENT) if fact.start in self.objects else fact
+            for fact in self.observation(query).facts
+        )
+        return Observation([gap for gap in gaps if gap.start < gap.stop], "list")
 
 
 class Scan(msgspec.Struct, array_like=True):
@@ -300,46 +324,6 @@ class Scan(msgspec.Struct, array_like=True):
     age_s: float = 0.0
 
 
-Change = Literal["fact", "folder", "suspicion"]
-
-
-class Generations:
-    """A replica's log of recent changes, which shows the keys that have changed since a `Note`.
-
-    The counter `latest` numbers all changes, and a note records its value. Only the last `ranges_max` ranges are kept.
-    For a note from before those, every key counts as changed.
-    """
-
-    def __init__(self, ranges_max: int, now_s: float) -> None:
-        self._log = deque[tuple[int, float, str, Change, KeyRange]](maxlen=ranges_max)
-        self._began_s = now_s
-        self.latest = 0
-
-    def advance(self, origin_id: str, change: Change, ranges: Iterable[KeyRange], now_s: float) -> None:
-        """Record a change of some keys, which raises their generation above that of every note taken so far."""
-        for keys in ranges:
-            self.latest += 1
-            self._log.append((self.latest, now_s, origin_id, change, keys))
-
-    def since(self, note: Note, origin_id: str, change: Change) -> list[KeyRange]:
-        """Return the ranges of an origin with one kind of change since a note. Check `remembers` first."""
-        later = takewhile(lambda each: each[0] > note.generation, reversed(self._log))
-        return [keys for _, _, origin, kind, keys in later if kind == change and origin == origin_id]
-
-    def since_time(self, since_s: float, origin_id: str) -> list[tuple[Change, KeyRange]]:
-        """Return an origin's changes since a time, as far as the log has them. `reaches` says whether it has all."""
-        later = takewhile(lambda each: each[1] >= since_s, reversed(self._log))
-        return [(kind, keys) for _, _, origin, kind, keys in later if origin == origin_id]
-
-    def reaches(self, since_s: float) -> bool:
-        """Return whether the log has all changes since a time."""
-        return since_s > (self._log[0][1] if self.latest > len(self._log) else self._began_s)
-
-    def remembers(self, note: Note) -> bool:
-        """Return whether the log has all changes since a note that this process has taken."""
-        return self.latest - note.generation <= len(self._log)
-
-
 def cut(facts: Iterable[Fact], changed: Iterable[KeyRange]) -> Iterator[tuple[Fact, bool]]:
     """Cut facts at the borders of changed ranges, and yield each piece with whether to install it (spec: Publish)."""
     borders = [border for each in union(changed) for border in (each.start, each.stop)]
@@ -350,31 +334,44 @@ def cut(facts: Iterable[Fact], changed: Iterable[KeyRange]) -> Iterator[tuple[Fa
             yield Fact(start, stop, fact.at(start)), passed % 2 == 0 and fact.description is not None
 
 
-def installed(fact: Fact, note: Note, old: Entry | None, *, is_list: bool) -> Entry:
+def installed(fact: Fact, note: Note, old: Entry | None, source: Source) -> Entry:
     """Return the entry for a fact that is newer than `old`, the entry of its first key (Installed in Cache.tla)."""
-    seen, suspicion = fact.description, Suspicion.NONE
+    seen, suspicion, is_list = fact.description, Suspicion.NONE, source == "list"
     assert seen is not None
+    read = None if is_list else note
     if old and old.note.term == note.term and seen.etag and old.description.content == seen.content:
         if old.description.presumed or old.description.identity != seen.identity:
             if is_list and old.description.headers is not None:
                 seen = seen.with_presumed(old.description.headers, Presumed.HEADERS)
         elif is_list:
-            seen, suspicion = replace(old.description, labels=seen.labels), min(old.suspicion, Suspicion.HEADERS)
+            seen, read = replace(old.description, labels=seen.labels), old.read
+            suspicion = min(old.suspicion, Suspicion.HEADERS)
             if seen.headers and dict(seen.headers).get(RESTORE) != dict(attributes_in(seen.labels)).get(RESTORE):
                 suspicion = Suspicion.HEADERS  # A restore from an archive changes neither the ETag nor the time.
         elif seen.is_partial:
             seen = replace(seen, labels=old.description.labels)
-    return Entry(fact.start, fact.stop, seen, note, suspicion)
+    return Entry(fact.start, fact.stop, seen, note, suspicion, read)
 
 
-def agreed(old: Entry, seen: Description | None, *, is_list: bool) -> Entry | None:
+def agreed(old: Entry, seen: Description | None, source: Source) -> Entry | None:
     """Return the part of an entry that a description of its first key does not contradict (Agreed in Cache.tla)."""
-    known = old.description
+    known, is_list = old.description, source == "list"
+    if source == "denial":  # Lists still show the key.
+        return replace(old, description=replace(known, headers=None), read=None)
     if seen is None or seen.content != known.content:
         return None if old.is_one_key else old.within(next_key(old.start), old.stop)
     if seen.etag is None or (is_list and seen.identity == known.identity):
         return old
     return replace(old, description=common(known, replace(seen, headers=known.headers) if is_list else seen))
+
+
+def may_be_hidden(old: Entry, seen: Description | None) -> bool:
+    """Return whether a list omits an object that has been read or written (Spare in Cache.tla).
+
+    At a store that hides keys, only a request for the object can show whether it is gone.
+    """
+    was_served = old.read is not None or old.description.headers is not None
+    return seen is not None and seen.etag is None and old.description.etag is not None and was_served
 
 
 def common(one: Description, other: Description) -> Description:

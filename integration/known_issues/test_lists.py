@@ -2,43 +2,14 @@
 
 import asyncio
 from contextlib import closing, suppress
-from pathlib import Path
 
 import pytest
 
 from impl.origin.client.http import HttpTransport
 from impl.origin.client.transport import HttpRequest, TransportError
 from integration.origin.listed_store import Store
-from integration.origin.real_stores import attach, filled, names, running_store
-from integration.origin.snapshot_site import TTL_S, hold, page, play
-from integration.support.cluster import Nodes, running
-from integration.support.presets import ADMINISTERED
-from tracegen.amberio.targets.incidents.site import IncidentSite
 
 pytestmark = pytest.mark.gate
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A late page of a long list can be older than the TTL")
-def test_a_late_page_after_a_token_is_no_older_than_the_ttl(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> str:
-        _, position = await page(site, (await page(site))[1])
-        hold(site, "g")
-        await asyncio.sleep(2 * TTL_S)
-        return (await page(site, position))[0]
-
-    assert play(tmp_path, "shared", script) == "ghi"
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A late page can miss a write that the index has lost")
-def test_a_late_page_shows_a_write_that_the_index_has_lost(tmp_path: Path) -> None:
-    async def script(site: IncidentSite) -> str:
-        await site.operator.reconfigure({"cache": {"size_bytes": 2**16}, "advanced": {"cache_generations_max": 10}})
-        _, position = await page(site, (await page(site))[1])
-        for key in ("g", *(f"z{number:03}" for number in range(300))):
-            await site.client.must(200, "PUT", f"/photos/{key}", b"x")
-        return (await page(site, position))[0]
-
-    assert play(tmp_path, "shared", script, ttl_s=3600) == "ghi"
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="Some lists read far more names than they return")
@@ -47,20 +18,6 @@ def test_the_first_page_of_an_untested_origin_costs_the_same_whatever_its_first_
     for store in stores:
         store.page("", 2)
     assert len(stores[0].queries) == len(stores[1].queries)
-
-
-@pytest.mark.deep
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="SeaweedFS cannot list some keys")
-def test_an_object_that_seaweedfs_does_not_list_can_be_read_after_a_list(
-    tmp_path_factory: pytest.TempPathFactory,
-) -> None:
-    with (
-        running_store("seaweedfs", tmp_path_factory.mktemp("s")) as store,
-        running(Nodes(tmp_path_factory.mktemp("site"), 1, preset=ADMINISTERED)) as nodes,
-    ):
-        bucket = attach(nodes, filled(store, [key := "a.versions/k"]))
-        names(bucket.clients[0])
-        assert bucket.clients[0].get(key) == bucket.origin.get(f"site/{key}")
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="Some streams may still consist of tiny pieces")

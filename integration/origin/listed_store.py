@@ -1,15 +1,18 @@
 """A simulated store that one node lists through its cursors."""
 
 import asyncio
+import math
 from collections.abc import Iterable, Mapping
+from itertools import cycle
 from urllib.parse import urlencode
 
 from impl.base.environment import RealClock
 from impl.base.errors import OriginRefused, OriginReply
 from impl.origin.bucket.interface import ALWAYS, ObjectLabel
-from impl.origin.client.cursors import Cursors, ListedPage, Scope
+from impl.origin.client.cursors import Bookmark, Cursors, ListedPage, Reach, Scope
 from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import Location, Origin
+from impl.protocol.cache import ListStart
 from tracegen.amberio.cluster.sim.fake_bucket import FakeBucket
 from tracegen.amberio.cluster.sim.transport import respond
 
@@ -30,10 +33,24 @@ class Store:
         self._bucket.put_object(key, b"", ObjectLabel("text/plain", {}), ALWAYS)
 
     def page(
-        self, after: str, limit: int, prefix: str = "", is_grouped: bool = False, may_jump: bool = False
+        self, after: str, limit: int, prefix: str = "", is_grouped: bool = False, passed_max: float = math.inf
     ) -> ListedPage:
         scope = Scope(self._origin, prefix, is_grouped)
-        return asyncio.run(self._cursors.page(self._send, scope, after, limit, self.max_age_s, may_jump=may_jump))
+        reach = Reach(max_age_s=self.max_age_s, passed_max=passed_max)
+        return asyncio.run(self._cursors.page(self._send, scope, after, limit, reach))
+
+    def names_through(self, nodes: int, limit: int, prefix: str = "", is_grouped: bool = False) -> list[str]:
+        """Return a whole list whose pages come from several nodes in turn, which share nothing but the bookmark."""
+        found, after, bookmark = list[str](), "", Bookmark()
+        scope, start = Scope(self._origin, prefix, is_grouped), ListStart("first", ())
+        for node in cycle([Cursors(RealClock()) for _ in range(nodes)]):
+            page = asyncio.run(node.page(self._send, scope, after, limit, Reach(start, bookmark)))
+            found += page.names
+            if page.next_after is None:
+                break
+            assert page.bookmark
+            after, bookmark = page.next_after, page.bookmark
+        return found
 
     def names(self, after: str | None, limit: int, prefix: str = "", is_grouped: bool = False) -> list[str]:
         found: list[str] = []

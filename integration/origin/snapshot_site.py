@@ -1,15 +1,13 @@
-"""One simulated node whose origin lists from snapshots, and at which a listing is long after its first response."""
+"""One simulated node whose origin lists from snapshots, three names at a time."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import TypeVar
-from unittest.mock import patch
 from urllib.parse import quote
 
 import pytest
 
-from impl.origin.client import cursors
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
 from tracegen.amberio.cluster.origin.s3 import location
 from tracegen.amberio.cluster.scripting import texts
@@ -52,7 +50,7 @@ def play(home: Path, mode: str, script: Callable[[IncidentSite], Awaitable[T]], 
         results.append(await script(site))
 
     (paths := RunPaths(home)).make()
-    with simulation(1, 3600) as sim, patch.object(cursors, "PASSED_MAX", 3):
+    with simulation(1, 3600) as sim:
         origin = OriginShape("s3", "write_through", scope="bucket", request_lifetime_s=REQUEST_LIFETIME_S)
         if errors := sim.errors_of(attach_and_play(IncidentSite(SimDeployment(sim, paths, ONE, origin), "lists", 1))):
             pytest.fail("\n".join(errors))

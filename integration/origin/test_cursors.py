@@ -1,5 +1,6 @@
 """Pages of an origin's list are complete and in byte order at every kind of simulated store, at a linear cost."""
 
+import math
 from unittest.mock import patch
 
 import pytest
@@ -43,6 +44,7 @@ def test_a_list_from_any_position_has_all_later_names_in_order(
             store.page(after, limit, prefix, is_grouped)
         for after, limit in positions:
             assert store.names(after, limit, prefix, is_grouped) == [name for name in names if name > after]
+        assert store.names_through(len(positions), positions[0][1], prefix, is_grouped) == names
     assert not any("start-after" in query for query in store.queries)
 
 
@@ -52,6 +54,14 @@ def test_a_whole_list_costs_as_many_requests_as_it_does_a_direct_client(flaw: st
     store = Store(flaw, keys := [f"a/{number:03}" for number in range(3 * pages)])
     with patch.object(cursors, "NAMES_MAX", 3):
         assert store.names("", 3) == keys and len(store.queries) == pages
+
+
+@pytest.mark.parametrize("flaw", FLAWS[:2])
+@pytest.mark.parametrize("nodes", [1, 3, 40])
+def test_a_list_with_bookmarks_costs_the_same_through_any_number_of_nodes(flaw: str, nodes: int) -> None:
+    store = Store(flaw, keys := [f"a/{number:03}" for number in range(120)])
+    with patch.object(cursors, "NAMES_MAX", 3):
+        assert store.names_through(nodes, 3) == keys and len(store.queries) == 40
 
 
 @pytest.mark.parametrize("flaw", FLAWS)
@@ -65,10 +75,9 @@ def test_the_cost_of_a_list_does_not_depend_on_the_characters_of_its_position(fl
 @pytest.mark.parametrize("may_jump", [False, True])
 def test_a_far_position_is_jumped_to_only_at_a_store_like_s3_and_proves_no_absence(flaw: str, may_jump: bool) -> None:
     store = Store(flaw, [f"a/{number:03}" for number in range(100)])
-    with patch.object(cursors, "PASSED_MAX", 4):
-        page = store.page("a/090", 2, may_jump=may_jump)
+    page = store.page("a/090", 2, passed_max=4 if may_jump else math.inf)
     assert [*page.names] == ["a/091", "a/092"]
-    assert ("start-after" in store.queries[-1]) == (not page.proves_absence) == (may_jump and flaw == "none")
+    assert ("start-after" in store.queries[-1]) == (page.bookmark is None) == (may_jump and flaw == "none")
 
 
 @pytest.mark.parametrize("flaw", FLAWS)

@@ -5,12 +5,13 @@ import json
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 import pytest
 
-from impl.api.s3.listing import encode_token
+from impl.api.s3.listing import decode_token, encode_token
 from impl.origin.client import cursors
+from impl.origin.shared import lookups
 from impl.services.buckets import warming
 from integration.origin.snapshot_site import KEYS, TTL_S, hold, page, play
 from integration.simulation.scripted import simulated
@@ -136,15 +137,67 @@ def test_a_page_may_take_minutes_if_the_origin_keeps_responding(mode: str, tmp_p
     play(tmp_path, mode, script)
 
 
-def test_a_later_page_shows_the_keys_of_a_folder_that_another_list_has_shown(tmp_path: Path) -> None:
+@pytest.mark.parametrize("generations_max", [10_000, 4])
+def test_a_late_page_takes_nothing_away_from_later_reads_and_lists(generations_max: int, tmp_path: Path) -> None:
+    """Since the first page, one list has shown a new folder, and a client has written and deleted keys."""
+
     async def script(site: IncidentSite) -> None:
+        await site.operator.reconfigure({"advanced": {"cache_generations_max": generations_max}})
         _, position = await page(site, (await page(site))[1])
         hold(site, ["g/1"])
         response = await site.client.must(200, "GET", "/photos?prefix=g&delimiter=%2F")
         expect("the folder", "g/" in texts(response, "Prefix"), True)
-        expect("the page", (await page(site, position))[0], "g/1hi")
+        await site.client.must(204, "DELETE", "/photos/i")
+        for key in ("h2", *(f"z{number}" for number in range(10))):
+            await site.client.must(200, "PUT", f"/photos/{key}", b"x")
+        expect("the late page", (await page(site, position))[0], "hij")
+        await site.client.must(200, "HEAD", "/photos/h2")
+        await site.client.must(404, "HEAD", "/photos/i")
+        expect("a new list", (await page(site, "&start-after=f"))[0], "g/1hh2")
 
     play(tmp_path, "shared", script, ttl_s=3600)
+
+
+def test_a_late_page_expires_with_the_first(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        _, position = await page(site)
+        hold(site, ["d2"])
+        await asyncio.sleep(50)
+        expect("the late page", (await page(site, position))[0], "def")
+        await asyncio.sleep(11)
+        expect("a new list", (await page(site, "&start-after=c"))[0], "dd2e")
+
+    play(tmp_path, "shared", script, ttl_s=60)
+
+
+def test_a_token_continues_the_origins_listing_after_a_restart_and_only_for_its_own_list(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        _, position = await page(site, (await page(site))[1])
+        await site.operator.stop("n1")
+        await site.operator.launch("n1")
+        hold(site, "g")
+        site.origin.requests.clear()
+        expect("the page of the snapshot", (await page(site, position))[0], "hij")
+        expect("its requests", site.origin.requests["list_objects"], 1)
+        expect("the page of another list", (await page(site, f"{position}&delimiter=%2F"))[0], "ghi")
+        after, _, sealed = decode_token(unquote(position.partition("=")[2]))
+        forged = encode_token(after, sealed=sealed[:-1] + bytes([sealed[-1] ^ 1]))
+        expect("the page for a forged token", (await page(site, f"&continuation-token={quote(forged)}"))[0], "ghi")
+
+    play(tmp_path, "shared", script, ttl_s=0)
+
+
+def test_a_list_by_markers_begins_a_listing_only_when_its_position_has_doubled(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        site.origin.requests.clear()
+        keys = ""
+        while more := texts(await site.client.must(200, "GET", f"/photos?max-keys=3&marker={keys[-1:]}"), "Key"):
+            keys += "".join(more)
+        expect("the keys", keys, KEYS)
+        return site.origin.requests["list_objects"]
+
+    with patch.object(lookups, "NAMES_MAX", 3):
+        assert play(tmp_path, "shared", script, ttl_s=3600) == 1 + 3 + 7 + 8
 
 
 def test_the_trace_counts_the_age_of_a_page_from_the_start_of_its_listing(tmp_path: Path) -> None:
@@ -176,5 +229,4 @@ def test_tokens_continue_a_long_listing_of_the_default_origin(tmp_path: Path) ->
         expect("the keys", keys, KEYS)
         return site.origin.requests["list_objects"]
 
-    with patch.object(cursors, "PASSED_MAX", 3):
-        assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_through", request_lifetime_s=1800)) == 15
+    assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_through", request_lifetime_s=1800)) == 15

@@ -11,7 +11,6 @@ from botocore.exceptions import ClientError
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from impl.origin.client.cursors import PASSED_MAX
 from integration.origin.real_stores import KEY_ID, SECRET, attach, filled, names, running_store
 from integration.support.attached import Attached, BucketClient, refusal
 from integration.support.cluster import Nodes, running, wait_until
@@ -106,14 +105,17 @@ def test_a_tree_of_several_full_responses_is_listed_warmed_recovered_and_detache
 
 
 @pytest.mark.parametrize("store", STORES[1:], indirect=True)
-def test_the_last_page_of_a_list_shows_writes_that_were_acknowledged_after_the_first(store: Any, nodes: Nodes) -> None:
+def test_the_last_page_of_a_list_undoes_no_write_since_the_first(
+    store: Any, nodes: Nodes
+) -> None:
     client = attach(nodes, filled(store, keys := keys_of(LARGE_TREE))).clients[0]
     pages = iter(client.s3.get_paginator("list_objects_v2").paginate(Bucket=client.bucket))
     listed = [*next(pages)["Contents"], *next(pages)["Contents"]]
     client.put("z/new", b"new")
     client.delete_object(Key=(deleted := keys.pop()))
     listed += (each for page in pages for each in page["Contents"])
-    assert [each["Key"] for each in listed] == [*keys, "z/new"]
+    assert [each["Key"] for each in listed if each["Key"] not in (deleted, "z/new")] == keys
+    assert names(client) == [*keys, "z/new"]
     assert (client.get("z/new"), client.get(deleted)) == (b"new", None)
 
 
@@ -127,6 +129,16 @@ def test_the_arguments_of_a_list_of_versions_hide_no_object_from_others(query: s
     assert nodes.request(f"GET /{bucket.name}?{query}&versions=").status in (200, 400, 501, 503)
     assert names(bucket.clients[0]) == keys
     assert [bucket.clients[0].get(key) for key in keys] == [key.encode() for key in keys]
+
+
+@pytest.mark.parametrize("store", STORES[1:3], indirect=True)
+def test_an_object_that_the_store_hides_can_be_read_after_a_list(store: Any, nodes: Nodes) -> None:
+    client = attach(nodes, filled(store, ["a.versions/k"])).clients[0]
+    is_minio = "a.versions/k" in names(client)
+    for key in (written := ("b", "b/k") if is_minio else ("b.versions/k",)):
+        client.put(key, key.encode())
+    names(client, Prefix="b")
+    assert all(client.get(key) == key.encode() for key in ("a.versions/k", *written))
 
 
 @pytest.mark.parametrize("store", ["minio"], indirect=True)
@@ -175,7 +187,7 @@ def listed_through(clients: list[BucketClient]) -> list[str]:
 @pytest.mark.parametrize("store", ["minio"], indirect=True)
 def test_a_long_list_does_not_continue_the_snapshot_of_an_earlier_list(store: Any, tmp_path: Path) -> None:
     """The second node keeps a cursor of the first list, which is nearer to the last page than any of the second."""
-    origin = filled(store, keys := keys_of({"a/": PASSED_MAX + 2500}))
+    origin = filled(store, keys := keys_of({"a/": 6500}))
     with running(Nodes(tmp_path, 2, preset=RECOVERABLE.plus(limits={"http_workers": 2}))) as nodes:
         wait_until(lambda: nodes.total("http_workers") == 4)
         for mode in ("shared", "write_back"):

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from impl.base.errors import NotReady
-from impl.origin.client import cursors
+from impl.origin.exclusive import overlay
 from impl.origin.index.index import Index
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
 from tracegen.amberio.cluster.origin.s3 import location
@@ -51,7 +51,7 @@ def list_requests_after_warming(home: Path, during_warming: AbstractContextManag
 
 
 def test_a_page_far_from_all_cursors_is_cached(tmp_path: Path) -> None:
-    assert list_requests_after_warming(tmp_path, patch.object(cursors, "PASSED_MAX", 4)) == 0
+    assert list_requests_after_warming(tmp_path, patch.object(overlay, "PAGE_MAX", 4)) == 0
 
 
 @pytest.mark.parametrize("method", ["note", "publish"])

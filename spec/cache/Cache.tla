@@ -19,7 +19,13 @@
 (*                                                                         *)
 (* A list takes these steps for all keys of a range at once, including     *)
 (* those that have no object.  It promises nothing about two keys          *)
-(* together, so one key is enough here.                                    *)
+(* together, so one key is enough here.  The origin may serve all pages of *)
+(* a list from one snapshot, so a later page Continues the exchange of the *)
+(* first page, and is as old as that.                                      *)
+(*                                                                         *)
+(* A list shows neither headers nor whether an object may still be read.   *)
+(* So an entry has two ages.  Lists renew only the one that counts for     *)
+(* lists, and for reads while the origin is unreachable.                   *)
 (*                                                                         *)
 (* What this leaves out, and why that is sound:                            *)
 (*                                                                         *)
@@ -66,14 +72,20 @@ IsMajority(nodes, t) == 2 * Cardinality(nodes \cap replicas[t]) > Cardinality(re
 (* their ETag and size, or says that there is no object.  Its `headers'    *)
 (* stand for all other metadata, including the time.  Either may be        *)
 (* Unknown.  Headers that a node only presumes, to serve them in an        *)
-(* outage, are Unknown here.  The headers of a list's response are Unseen, *)
-(* which contradicts nothing.                                              *)
+(* outage, are Unknown here.  A part that a response does not show is      *)
+(* Unseen, which contradicts nothing: the headers in a list, and the       *)
+(* object if the origin denies access to it.  Omitted takes the place of   *)
+(* Unseen for a key that is missing from the list of a store that hides    *)
+(* keys.  Such a response may be false, so no promise covers it.           *)
 State == [object : Object, headers : Headers]
 Unknown == "*"
 Unseen == "-"
+Omitted == "?"
 NoResponse == [object |-> Unknown, headers |-> Unseen]
+IsList(response) == response.headers \in {Unseen, Omitted}
 
-(* An entry is a state, with the term and the time of its note.  A node    *)
+(* An entry is a state, with the term and the time of its note.  `read'    *)
+(* has the time of the last response that was not a list, if any.  A node  *)
 (* has at most one entry.  `entries' is a set because a trace shows        *)
 (* neither evictions, nor which entry `onDisk' a power cut brings back.    *)
 Init ==
@@ -98,7 +110,8 @@ Reassign(t, nodes) ==
 Begin(r, maxAge) ==
     /\ r \notin DOMAIN request
     /\ request' = request @@ (r :> [oldest |-> Term, terms |-> {}, maxAge |-> maxAge, reports |-> {},
-                                    notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse, stored |-> {}])
+                                    first |-> r, notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse,
+                                    stored |-> {}])
     /\ waiting' = [c \in DOMAIN waiting |-> waiting[c] \cup {r}]
     /\ UNCHANGED <<settings, replicas, node>>
 
@@ -116,17 +129,22 @@ Terms(r) == IF r \in DOMAIN request THEN request[r].terms ELSE {}
 Implies(known, state) == state.object = known.object /\ state.headers \in {known.headers, Unknown}
 
 (* A replica reports its entry, if that was noted after `horizon'.         *)
-MayReport(n, t, state, horizon) ==
-    \E entry \in node[n].entries :
+Reportable(n, t, state, horizon) ==
+    {entry \in node[n].entries :
         /\ Implies(entry.state, state)
         /\ entry.term = t
-        /\ entry.at > horizon
+        /\ entry.at > horizon}
+
+MayReport(n, t, state, horizon) == Reportable(n, t, state, horizon) # {}
+WasRead(n, t, state, horizon) == \E entry \in Reportable(n, t, state, horizon) : \E at \in entry.read : at > horizon
 
 Read(r, n, t, state, now) ==
     /\ t \in Terms(r)
-    /\ MayReport(n, t, state, now - request[r].maxAge)
-    /\ request' = [request EXCEPT ![r].reports = @ \cup
-           {[node |-> n, term |-> t, state |-> state, isFresh |-> MayReport(n, t, state, now - ttl)]}]
+    /\ LET horizon == now - request[r].maxAge
+       IN  /\ MayReport(n, t, state, horizon)
+           /\ request' = [request EXCEPT ![r].reports = @ \cup
+                  {[node |-> n, term |-> t, state |-> state, isFresh |-> MayReport(n, t, state, now - ttl),
+                    wasRead |-> WasRead(n, t, state, horizon)]}]
     /\ UNCHANGED <<settings, waiting, replicas, node>>
 
 Agree(r, reports, state) ==
@@ -141,8 +159,12 @@ MayAnswer(r, state) == Agree(r, request[r].reports, state)
 (* excuse a response to a client: see Receive.                             *)
 MayAnswerAsFresh(r, state) == MayAnswer(r, state) /\ request[r].maxAge <= ttl
 
-Answer(r, state, mayBeStale) ==
+(* Nor may such an answer to a GET or a HEAD rest on lists.                *)
+MayAnswerRead(r, state) == Agree(r, {report \in request[r].reports : report.wasRead}, state)
+
+Answer(r, state, isList, mayBeStale) ==
     /\ IF mayBeStale THEN MayAnswer(r, state) ELSE MayAnswerAsFresh(r, state)
+    /\ ~isList /\ ~mayBeStale => MayAnswerRead(r, state)
     /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------
@@ -160,6 +182,15 @@ Note(x, n, t, now) ==
 Dispatch(x) ==
     /\ x \in DOMAIN request /\ ~request[x].isSent
     /\ request' = [request EXCEPT ![x].isSent = TRUE]
+    /\ UNCHANGED <<settings, waiting, replicas, node>>
+
+(* The request asks for a later page of the list that `first' has begun.   *)
+(* Its response may be from any time since then.                           *)
+Continue(x, first) ==
+    /\ {x, first} \subseteq DOMAIN request /\ x # first
+    /\ request[first].isSent /\ request[first].first = first
+    /\ request[x].isSent /\ request[x].first = x /\ request[x].response = NoResponse
+    /\ request' = [request EXCEPT ![x].first = first, ![x].notes = request[first].notes]
     /\ UNCHANGED <<settings, waiting, replicas, node>>
 
 (* The response arrives.  The coordinator must now route again, as a new   *)
@@ -180,27 +211,38 @@ IsUnchanged(x, n) ==
 MayInstall(x, n) ==
     /\ IsUnchanged(x, n)
     /\ request[x].notes[n].term \in Terms(x)
-    /\ request[x].response.object # Unknown
+    /\ request[x].response.object \notin {Unknown, Unseen}
 
 (* The generation rises even if the response equals the entry: the key may *)
 (* have had another state in between, which a slow response still carries. *)
 Publish(x, n, installs) ==
     /\ x \in DOMAIN request /\ request[x].response # NoResponse
     /\ installs => MayInstall(x, n)
-    /\ node' = [node EXCEPT ![n].generation = @ + 1, ![n].pending = @ \cup {[exchange |-> x, installs |-> installs]}]
+    /\ LET update == [exchange |-> x, effect |-> IF installs THEN "install" ELSE "reconcile"]
+       IN  node' = [node EXCEPT ![n].generation = @ + 1, ![n].pending = @ \cup {update}]
+    /\ UNCHANGED <<settings, waiting, replicas, request>>
+
+(* A replica may keep its entry of a key that the store may have hidden.   *)
+Spare(x, n) ==
+    /\ \E update \in node[n].pending : update.exchange = x
+    /\ request[x].response.headers = Omitted
+    /\ node' = [node EXCEPT ![n].pending = {[exchange |-> x, effect |-> "spare"]}]
     /\ UNCHANGED <<settings, waiting, replicas, request>>
 
 (* The parts of these entries that a response does not contradict.         *)
 Agreed(entries, response) ==
-    {IF response.headers \in {entry.state.headers, Unseen} THEN entry ELSE [entry EXCEPT !.state.headers = Unknown] :
-         entry \in {each \in entries : each.state.object = response.object}}
+    {CASE response.object = Unseen -> [entry EXCEPT !.state.headers = Unknown, !.read = {}]
+       [] IsList(response) \/ response.headers = entry.state.headers -> entry
+       [] OTHER -> [entry EXCEPT !.state.headers = Unknown] :
+         entry \in {each \in entries : response.object \in {each.state.object, Unseen}}}
 
-(* A list renews the headers that are known of the same object.            *)
+(* A list keeps what reads have shown of the same object, with their age.  *)
 Installed(entries, response, note) ==
-    LET renewed == {entry.state.headers : entry \in {each \in Agreed(entries, response) : each.term = note.term}}
-        headers == IF response.headers # Unseen THEN {response.headers}
-                   ELSE IF renewed = {} THEN {Unknown} ELSE renewed
-    IN  {[state |-> [response EXCEPT !.headers = h], term |-> note.term, at |-> note.at] : h \in headers}
+    LET new == [state |-> response, term |-> note.term, at |-> note.at, read |-> {note.at}]
+        kept == {each \in Agreed(entries, response) : each.term = note.term}
+    IN  CASE ~IsList(response) -> {new}
+          [] kept = {} -> {[new EXCEPT !.state.headers = Unknown, !.read = {}]}
+          [] OTHER -> {[new EXCEPT !.state = old.state, !.read = old.read] : old \in kept}
 
 (* A power cut may lose an entry, but must not bring back one that a       *)
 (* response has contradicted.  That includes an entry that was evicted.    *)
@@ -210,8 +252,9 @@ MustSync(x, n) == Agreed(node[n].onDisk, request[x].response) # node[n].onDisk
 (* pending only if its disk has failed, and the earlier ones are then lost. *)
 Store(x, n, isSynced) ==
     /\ \E update \in node[n].pending :
-           LET new == IF update.installs THEN Installed(node[n].entries, request[x].response, request[x].notes[n])
-                      ELSE Agreed(node[n].entries, request[x].response)
+           LET new == CASE update.effect = "install" -> Installed(node[n].entries, request[x].response, request[x].notes[n])
+                        [] update.effect = "reconcile" -> Agreed(node[n].entries, request[x].response)
+                        [] update.effect = "spare" -> node[n].entries
            IN  /\ update.exchange = x
                /\ node' = [node EXCEPT ![n].entries = new, ![n].pending = {},
                                        ![n].onDisk = IF isSynced THEN new ELSE @ \cup new]
@@ -243,14 +286,14 @@ Call(c) ==
     /\ waiting' = waiting @@ (c :> {})
     /\ UNCHANGED <<settings, replicas, node, request>>
 
-(* The response comes from a request that began after the call.  Expired   *)
-(* entries count only if the bucket serves them, and the client is told    *)
-(* that the response is stale.                                             *)
+(* The response comes from a request that began after the call, which for  *)
+(* a list is that of its first page.  Expired entries count only if the    *)
+(* bucket serves them, and the client is told that the response is stale.  *)
 MayReceive(c, object, isToldStale) ==
     \E r \in waiting[c] :
         LET usable == {report \in request[r].reports : report.isFresh \/ (servesStale /\ isToldStale)}
         IN  \/ Agree(r, usable, [object |-> object, headers |-> Unknown])
-            \/ MayShow(r) /\ request[r].response.object = object
+            \/ MayShow(r) /\ request[r].response.object = object /\ request[r].first \in waiting[c]
 
 (* The object is Unknown if the client learns nothing about the key.       *)
 Receive(c, object, isToldStale) ==
@@ -283,10 +326,12 @@ Next ==
            \/ \E t \in TermNumber : Route(r, t)
            \/ \E n \in Node, t \in TermNumber, state \in State, now \in Time : Read(r, n, t, state, now)
            \/ \E n \in Node, t \in TermNumber, now \in Time : Note(r, n, t, now)
-           \/ \E state \in State, mayBeStale \in BOOLEAN : Answer(r, state, mayBeStale)
+           \/ \E state \in State, isList, mayBeStale \in BOOLEAN : Answer(r, state, isList, mayBeStale)
+           \/ \E first \in DOMAIN request : Continue(r, first)
            \/ \E state \in State : Ask(r, state)
            \/ \E n \in Node, installs \in BOOLEAN : Publish(r, n, installs)
            \/ \E n \in Node, isSynced \in BOOLEAN : Store(r, n, isSynced)
+           \/ \E n \in Node : Spare(r, n)
            \/ Dispatch(r) \/ Show(r) \/ End(r)
     \/ \E n \in Node, floor \in Generation : Drop(n, floor)
     \/ \E n \in Node : Restart(n)

@@ -6,8 +6,10 @@ does. It gets the oldest one that the promises allow, which leaves the most free
 A list is not a snapshot, so the history has one operation for each key that a page shows or omits, and one for each
 common prefix. A list cannot tell two versions apart that have the same ETag and Last-Modified.
 
-A list shows no headers. So if it shows known bytes with a new time, a read in an outage may get that time together with
-the earlier headers. Such a read counts as showing the earlier version.
+A page that follows a continuation token is invoked together with its list's first page.
+
+A list shows no headers. So in an outage, a read may get earlier headers of the bytes that a list has shown, with the
+list's time. Such a read counts as showing the earlier version.
 """
 
 import math
@@ -60,6 +62,8 @@ class Access(msgspec.Struct, frozen=True):
     is_stale: bool = False
     is_origin_reachable: bool = False
     """Whether the nodes could certainly reach the origin. Otherwise they may respond as if there had been no events."""
+    may_hide_keys: bool = False
+    """Whether the origin may omit keys from its lists. In an outage, such a gap does not bind later responses."""
 
 
 class _Shown(NamedTuple):
@@ -145,6 +149,8 @@ class _Key:
                 continue
             if earlier.function == "list" and _is_listed_alike(access, self._versions[version]):
                 continue
+            if earlier.function == "list" and _is_unproven(access, self._versions[version]):
+                continue
             if not (fitting := [number for number in fitting if number >= version]):
                 name = "own-write-missed" if is_write else "goes-back"
                 return _anomaly(name, operation, f"shows an older version than {earlier}", earlier)
@@ -166,9 +172,10 @@ class _Key:
         return [each for site, each in events if site == access.site and each.latest_us < operation.invoke_us]
 
     def _is_renewed(self, read: Operation, access: Access) -> bool:
-        """Return whether a list may have taken a version within the read's TTL for the one that the read shows."""
+        """Return whether a read in an outage may rest on a list that has shown a like version within the TTL."""
         recent = self._during(read, access.ttl_us)
-        return bool(access.stamp and access.ttl_us) and self._may_have_listed(read, access, recent)
+        may_use_list = bool(access.stamp and access.ttl_us) and not access.is_origin_reachable
+        return may_use_list and self._may_have_listed(read, access, recent)
 
     def _is_retimed(self, read: Operation, access: Access) -> bool:
         """Return whether a read may combine one version's headers with the Last-Modified of a later version.
@@ -235,6 +242,10 @@ def _fits(operation: Operation, access: Access, version: Access) -> bool:
     if access.etag == SOME_OBJECT:
         return bool(version.etag)
     return _is_listed_alike(access, version) and (operation.function == "list" or version.stamp == access.stamp)
+
+
+def _is_unproven(access: Access, listed: Access) -> bool:
+    return access.may_hide_keys and not access.is_origin_reachable and not listed.etag
 
 
 def _is_listed_alike(access: Access, version: Access) -> bool:

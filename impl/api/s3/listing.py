@@ -27,8 +27,12 @@ PAGE_ITEMS_MAX: Final = ENTRIES_MAX + 1
 
 _UNTIMED_TOKEN: Final = b"\x01"
 _TIMED_TOKEN: Final = b"\x02"
+_SEALED_TOKEN: Final = b"\x03"
 _TIME_BYTES: Final = 8
-_TOKEN_CHARS_MAX: Final = 2048
+_LENGTH_BYTES: Final = 2
+SEALED_BYTES_MAX: Final = 2000
+"""The size up to which a token still fits into a request line of 8 KiB, beside the longest prefix."""
+_TOKEN_CHARS_MAX: Final = 4096
 _HIGHEST: Final = "\U0010ffff"
 
 T = TypeVar("T")
@@ -272,20 +276,26 @@ def past(prefix: str) -> str:
 
 
 class Continuation(NamedTuple):
-    """The position and the time that a continuation token of ListObjectsV2 encodes.
+    """What a continuation token of ListObjectsV2 encodes. It has either a time or a sealed part, or neither.
 
     Attributes:
         marker: The name after which the next page begins.
         began_ms: The time at which the client asked for the list's first page, or 0 if the token has no time.
+        sealed: A shared bucket's place in the origin's own listing (shared/bookmarks.py).
     """
 
     marker: str
     began_ms: int = 0
+    sealed: bytes = b""
 
 
-def encode_token(marker: str, began_ms: int = 0) -> str:
+def encode_token(marker: str, began_ms: int = 0, sealed: bytes = b"") -> str:
     """Return an opaque token for these fields of a `Continuation`. It is valid on any node and after restarts."""
-    payload = (_TIMED_TOKEN + began_ms.to_bytes(_TIME_BYTES, "big") if began_ms else _UNTIMED_TOKEN) + marker.encode()
+    if sealed:
+        payload = _SEALED_TOKEN + len(sealed).to_bytes(_LENGTH_BYTES, "big") + sealed
+    else:
+        payload = _TIMED_TOKEN + began_ms.to_bytes(_TIME_BYTES, "big") if began_ms else _UNTIMED_TOKEN
+    payload += marker.encode()
     return base64.urlsafe_b64encode(zlib.crc32(payload).to_bytes(4, "big") + payload).decode()
 
 
@@ -296,8 +306,12 @@ def decode_token(token: str) -> Continuation:
             raise ValueError
         raw = base64.b64decode(token, altchars=b"-_", validate=True)
         check, payload = raw[:4], raw[4:]
-        if payload[:1] not in (_UNTIMED_TOKEN, _TIMED_TOKEN) or zlib.crc32(payload).to_bytes(4, "big") != check:
+        kinds = _UNTIMED_TOKEN, _TIMED_TOKEN, _SEALED_TOKEN
+        if payload[:1] not in kinds or zlib.crc32(payload).to_bytes(4, "big") != check:
             raise ValueError
+        if payload[:1] == _SEALED_TOKEN:
+            stop = (first := 1 + _LENGTH_BYTES) + int.from_bytes(payload[1:first], "big")
+            return Continuation(payload[stop:].decode(), 0, payload[first:stop])
         start = 1 + _TIME_BYTES if payload[:1] == _TIMED_TOKEN else 1
         return Continuation(payload[start:].decode(), int.from_bytes(payload[1:start], "big"))
     except (binascii.Error, ValueError):

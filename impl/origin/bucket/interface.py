@@ -20,6 +20,7 @@ import msgspec
 from impl.base.errors import InvalidArgument, OriginCorrupted
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.bucket.native import NativeRequests
+from impl.protocol.cache import ListStart
 from impl.protocol.retention import NO_LOCK, ObjectLock
 
 PAGE_MAX: Final = 1000
@@ -75,15 +76,17 @@ class OriginEntry(msgspec.Struct, frozen=True):
 class OriginPage(msgspec.Struct, frozen=True):
     """A page of listed objects, in the byte order of their keys. `next_token` is None on the last page.
 
-    `age_s` and `proves_absence` are as in `ListedPage` (client/cursors.py).
+    `age_s` and `start` are those of the page's listing (client/cursors.py). `proves_absence` is false if the page was
+    requested with `start-after`.
     """
 
     objects: tuple[OriginEntry, ...]
     next_token: str | None
-    age_s: float | None = None
+    age_s: float = 0.0
     proves_absence: bool = True
     folders: tuple[str, ...] = ()
     """The common prefixes of a list with a delimiter. They count towards its limit, and can be its token."""
+    start: ListStart | None = None
 
 
 class ListOptions(NamedTuple):
@@ -92,17 +95,18 @@ class ListOptions(NamedTuple):
     A page may continue an earlier listing of its prefix, which some stores serve from a snapshot (client/cursors.py).
 
     Attributes:
-        max_age_s: The age at which such a listing is begun again. A listing of many names may get older than this.
-        lifetime_s: The age at which such a listing is begun again, however many names it has.
-        may_jump: Whether a page far from all earlier ones may be requested without listing the keys before it. This
-            must be false if a decision rests on the absence of a key.
+        max_age_s: The age that such a listing may have had when the caller's own list began.
+        lifetime_s: The age at which such a listing is begun again in any case.
+        passed_max: As in `Reach`. It must be infinite if a decision rests on the absence of a key.
+        start: As in `Reach`.
         is_grouped: Whether to send the delimiter `/`. The origin must not be a directory then.
         timeout_s: The time to wait for each of the origin's responses, including retries, or None for no limit.
     """
 
     max_age_s: float = 0
     lifetime_s: float = math.inf
-    may_jump: bool = False
+    passed_max: float = math.inf
+    start: ListStart | None = None
     is_grouped: bool = False
     timeout_s: float | None = None
 

@@ -7,6 +7,7 @@ checks what is read, once it has the whole body.
 import asyncio
 import base64
 import dataclasses
+import math
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, aclosing, closing, suppress
@@ -65,7 +66,7 @@ from impl.origin.bucket.labels import CLUSTER, WRITE
 from impl.origin.bucket.native import NativeVersion
 from impl.origin.bucket.remote import INLINE_HASH_BYTES_MAX
 from impl.origin.client.client import OriginClient
-from impl.origin.client.cursors import Scope
+from impl.origin.client.cursors import Reach, Scope
 from impl.origin.client.listing import NAMES_MAX, REQUESTS_PER_PAGE_MAX, ListedObject, request_names
 from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5, parse
 from impl.origin.client.responses import OriginResponse, failure_of, not_from_s3
@@ -177,19 +178,19 @@ class S3Bucket:
         self, prefix: str, after: str | None, limit: int, options: ListOptions, retried: Retried
     ) -> OriginPage:
         client = await self._client()
+        max_age_s = min(options.max_age_s + client.link.cursors.list_age_s(), options.lifetime_s)
         page = await client.link.cursors.page(
             lambda query: retried(partial(self._list, query)),
             Scope(client.origin, prefix, options.is_grouped),
             after or "",
             limit,
-            options.max_age_s,
-            lifetime_s=options.lifetime_s,
-            may_jump=options.may_jump,
+            Reach(options.start, None, math.inf if client.origin.lists_like_s3 else max_age_s, options.passed_max),
         )
         folder_of = PageQuery(prefix, "", limit, options.is_grouped).folder_of
         objects = _entries({name: each for name, each in page.names.items() if not folder_of(name)})
         folders = tuple(dict.fromkeys(filter(None, map(folder_of, page.names))))
-        return OriginPage(objects, page.next_after, page.age_s, page.proves_absence, folders)
+        start = page.bookmark.start if page.bookmark else None
+        return OriginPage(objects, page.next_after, page.age_s, page.bookmark is not None, folders, start)
 
     async def sample_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         names, token, _ = await request_names(self._list, prefix, limit, after=after or "")

@@ -2,15 +2,15 @@
 
 Only such a *listing* shows which keys do not exist. Stores get `start-after` wrong, and few of their clients notice.
 
-Our callers still ask for "the page after this name", because they merge lists, and resume them on other nodes. A node
-therefore keeps *cursors*: the tokens of its recent listings, each with the name that it had reached. A page continues
-from the nearest cursor before it, or else from the start. Losing a cursor costs requests, but never a name.
+Our callers still ask for "the page after this name", because they merge lists. A node therefore keeps *cursors*: the
+tokens of its recent listings, each with the name that it had reached. Each page also comes with a *bookmark*, from
+which any node can make the cursor again. Losing both costs requests, but never a name.
 
 A store may list in another order than S3. For example, SeaweedFS lists `a/1` before `a.txt`. Names then wait in the
 cursor until no smaller name can follow, which may be only at the end of the listing.
 
-A continued page may be as old as its listing, because MinIO's tokens refer to a snapshot. index/rechecks.py corrects
-such a page before it is shown or cached.
+A page is as old as its listing, because a token may refer to a snapshot, as MinIO's do. The caller says which listings
+are young enough to be continued.
 """
 
 import asyncio
@@ -20,6 +20,8 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from operator import itemgetter
 from typing import Final, NamedTuple
+
+import msgspec
 
 from impl.base.environment import Clock
 from impl.base.errors import NegativeResponse, OriginUnavailable
@@ -33,19 +35,14 @@ from impl.origin.client.listing import (
     request_names,
 )
 from impl.origin.definition import Origin
+from impl.protocol.cache import ListStart
 from impl.protocol.key_ranges import END
 
 CURSORS_MAX: Final = 256
 WAITING_MAX: Final = 50_000
 """The number of names that all cursors of an origin may hold. Larger names are dropped, and listed again later."""
-PASSED_MAX: Final = 4000
-"""The number of names from which a listing counts as long.
-
-A long listing may be continued beyond the TTL (see `Cursors.page`). If a node reads this many names without reaching
-the requested page, it may ask for that page with `start-after` instead.
-"""
 LONG_WALKS_MAX: Final = 2
-"""The number of pages of one origin that may read more than PASSED_MAX names at the same time."""
+"""The number of pages of one origin that may read more than a full response at the same time."""
 TOKEN_S: Final = 3600.0
 SNAPSHOT_S: Final = 120.0
 """The lifetime of a cursor that may refer to a snapshot. MinIO abandons an unused snapshot after three minutes."""
@@ -55,11 +52,52 @@ Name = tuple[str, ListedObject | None]
 
 
 class Scope(NamedTuple):
-    """What a listing covers. `prefix` includes the origin's own, and `is_grouped` stands for the delimiter "/"."""
+    """What a listing covers. `prefix` includes the origin's own, and `is_grouped` stands for the delimiter "/".
+
+    `is_private` is true if only the holder of a bookmark may continue the listing.
+    """
 
     origin: Origin
     prefix: str
     is_grouped: bool = False
+    is_private: bool = False
+
+
+class Bookmark(msgspec.Struct, frozen=True, array_like=True):
+    """A place in a listing, from which any node can list the names after `greatest`.
+
+    Attributes:
+        start: The index's notes from before the listing, or None if there is no listing yet.
+        began_ms: The time before the listing's first request.
+        read_ms: The time of its latest response.
+        greatest: The greatest name that was read before the origin gave out `token`.
+        cut: The number of characters by which the prefix of the requests is shorter than that of the scope.
+    """
+
+    start: ListStart | None = None
+    began_ms: int = 0
+    read_ms: int = 0
+    token: str = ""
+    greatest: str = ""
+    cut: int = 0
+    is_ordered: bool | None = None
+
+
+class Reach(NamedTuple):
+    """The ways in which a request may get to its page, other than by a new listing.
+
+    Attributes:
+        start: The index's notes for a new listing, or None if the page is not published.
+        bookmark: The listing that the request belongs to.
+        max_age_s: The age below which any other listing may be continued, or None for a private list.
+        passed_max: The number of names that are read in vain before the page is requested with `start-after`. That is
+            done only at an origin that `lists_like_s3`, and such a page proves no key absent.
+    """
+
+    start: ListStart | None = None
+    bookmark: Bookmark | None = None
+    max_age_s: float | None = None
+    passed_max: float = math.inf
 
 
 class ListedPage(NamedTuple):
@@ -67,14 +105,16 @@ class ListedPage(NamedTuple):
 
     Attributes:
         next_after: The last name if more may follow, and otherwise None.
-        age_s: The time since the page's listing began, or None if the listing began for this page.
-        proves_absence: False if the page was requested with `start-after`.
+        age_s: The age that the page's listing had when the page was asked for.
+        bookmark: The place of the next page, or None if this page was requested with `start-after`.
+        passed: The number of names before the page that had to be read.
     """
 
     names: dict[str, ListedObject | None]
     next_after: str | None
-    age_s: float | None
-    proves_absence: bool
+    age_s: float = 0.0
+    bookmark: Bookmark | None = None
+    passed: int = 0
 
 
 @dataclass(frozen=True)
@@ -85,10 +125,10 @@ class _Cursor:
         prefix: The prefix of the requests.
         began_s: The time before the listing's first request.
         read_s: The time of its latest response.
+        marks: The places after its responses, beginning with the last one before `after`.
         token: The token for the next request: "" at the start, and None at the end.
         waiting: The names of that range that have been read, in byte order.
         greatest: The greatest name that has been read.
-        count: The number of names that have been read.
         is_ordered: As `Origin.lists_in_order`, but False once this listing has shown another order.
     """
 
@@ -96,12 +136,16 @@ class _Cursor:
     began_s: float
     read_s: float
     is_ordered: bool | None
+    marks: tuple[Bookmark, ...]
     token: str | None = ""
     after: str = ""
     until: str = END
     waiting: tuple[Name, ...] = ()
     greatest: str = ""
-    count: int = 0
+
+    @property
+    def start(self) -> ListStart | None:
+        return self.marks[0].start
 
     @property
     def complete_to(self) -> str:
@@ -119,20 +163,27 @@ class _Cursor:
         """Return this cursor without the waiting names up to the given one."""
         if not (passed := self.up_to(name)):
             return self
-        return replace(self, after=max(self.after, passed[-1][0]), waiting=self.waiting[len(passed) :])
+        after = max(self.after, passed[-1][0])
+        return replace(self, after=after, waiting=self.waiting[len(passed) :], marks=self.marks_from(after))
+
+    def marks_from(self, name: str) -> tuple[Bookmark, ...]:
+        """Return the last mark from which all names after the given one can be listed, and the later marks."""
+        return self.marks[max(bisect_right(self.marks, name, key=lambda mark: mark.greatest), 1) - 1 :]
 
     def advanced(self, response: ListResponse, prefix: str, now_s: float) -> "_Cursor":
         """Return the cursor after the next response, of whose names only those with `prefix` are kept."""
         new = {key: each for key, each in response.names.items() if key.startswith(prefix) and key <= self.until}
         is_in_order = response.is_sorted and min(response.names, default=END) >= self.greatest
+        greatest, is_ordered = max((self.greatest, *response.names)), self.is_ordered if is_in_order else False
+        mark = msgspec.structs.replace(self.marks[0], token=response.token, greatest=greatest, is_ordered=is_ordered)
         return replace(
             self,
             read_s=now_s,
+            marks=(*self.marks, mark) if response.token else self.marks,
             token=response.token,
             waiting=tuple(sorted((dict(self.waiting) | new).items())),
-            greatest=max((self.greatest, *response.names)),
-            count=self.count + len(response.names),
-            is_ordered=self.is_ordered if is_in_order else False,
+            greatest=greatest,
+            is_ordered=is_ordered,
         )
 
     def bounded(self) -> "_Cursor":
@@ -149,71 +200,58 @@ class Cursors:
         self._kept: list[tuple[Scope, _Cursor]] = []
         self._long_walks = asyncio.Semaphore(LONG_WALKS_MAX)
 
-    async def page(
-        self,
-        send: SendList,
-        scope: Scope,
-        after: str,
-        limit: int,
-        max_age_s: float,
-        *,
-        lifetime_s: float = math.inf,
-        may_jump: bool = False,
-    ) -> ListedPage:
+    async def page(self, send: SendList, scope: Scope, after: str, limit: int, reach: Reach) -> ListedPage:
         """Return up to `limit` names after a name, or the first ones if `after` is "". Only a last page is empty.
 
-        Args:
-            max_age_s: The age at which a listing that may be a snapshot is begun again. A listing that has read
-                PASSED_MAX names may be older by the time since the client began its list (`list_age_s`), because a
-                long list would otherwise never end.
-            lifetime_s: The age at which such a listing is begun again in any case.
-            may_jump: Whether the caller can do without proof of absence. At an origin that `lists_like_s3`, a position
-                far from all cursors is then reached with `start-after`.
-
         Raises:
-            OriginError: A request has failed, or the page needs more than REQUESTS_PER_PAGE_MAX. Unless the page is the
-                first, another call continues where this one has stopped.
+            OriginError: A request has failed, or the page needs more than REQUESTS_PER_PAGE_MAX. Another call that may
+                continue this listing goes on where this one has stopped.
         """
-        may_jump = may_jump and scope.origin.lists_like_s3
-        if (cursor := self._nearest(scope, after)) and cursor.count >= PASSED_MAX:
-            max_age_s += list_age_s(self._clock.now_ms())
-        oldest_s = self._clock.monotonic_s() - min(max_age_s, lifetime_s)
-        if cursor and (scope.origin.lists_like_s3 or cursor.began_s > oldest_s):
+        asked_s, passed_max = self._clock.monotonic_s(), reach.passed_max if scope.origin.lists_like_s3 else math.inf
+        scope = scope._replace(is_private=reach.max_age_s is None)
+        if after and (cursor := self._nearest(scope, after, reach) or self._resumed(scope, after, reach.bookmark)):
             try:
-                return await self._walk(send, scope, cursor, after, limit, may_jump)
+                page = await self._walk(send, scope, cursor, after, limit, passed_max)
+                return page._replace(age_s=max(asked_s - cursor.began_s, 0)) if page.bookmark else page
             except NegativeResponse as refusal:
                 if refusal.reply.status != 400:  # This status is what an expired token gets.
                     raise
                 self._forget(scope, cursor)
-        page = await self._walk(send, scope, self._begin(scope, scope.prefix), after, limit, may_jump)
-        return page._replace(age_s=None)
+        now_ms, is_ordered = self._clock.now_ms(), scope.origin.lists_like_s3 or scope.origin.lists_in_order
+        mark = Bookmark(reach.start, now_ms, now_ms, is_ordered=is_ordered)
+        return await self._walk(send, scope, self._at(scope, mark), after, limit, passed_max)
+
+    def list_age_s(self) -> float:
+        """Return the time since the current request's list began (see `impl.base.requester.list_age_s`)."""
+        return list_age_s(self._clock.now_ms())
 
     def clear(self) -> None:
         """Forget all cursors, so that no later page continues a snapshot from before now."""
         self._kept.clear()
 
     async def _walk(
-        self, send: SendList, scope: Scope, cursor: _Cursor, after: str, limit: int, may_jump: bool
+        self, send: SendList, scope: Scope, cursor: _Cursor, after: str, limit: int, passed_max: float
     ) -> ListedPage:
         """Follow a listing's tokens until the page is complete."""
         # Some stores end a listing early if its pages are small, so they get the size that ordinary clients use.
         size = max(limit, 2) * (1 if cursor.after == after else 2) if scope.origin.lists_like_s3 else NAMES_MAX
-        cursor, read, is_long = cursor.past(after), 0, False
+        cursor, read, passed, is_long = cursor.past(after), 0, 0, False
         async with AsyncExitStack() as held:
             for _ in range(REQUESTS_PER_PAGE_MAX):
                 if cursor.token is None or len(cursor.up_to(cursor.complete_to)) >= limit:
-                    return self._page_of(scope, cursor, limit)
-                if read >= PASSED_MAX and may_jump and cursor.greatest < after:
+                    return self._page_of(scope, cursor, limit)._replace(passed=passed)
+                if passed >= passed_max and cursor.greatest < after:
                     return await _jump(send, scope, after, limit)
-                if read >= PASSED_MAX and not is_long:
+                if read > NAMES_MAX and not is_long:
                     await held.enter_async_context(self._long_walks)
                     is_long = True
                 response = await request_names(
                     send, cursor.prefix, min(size, NAMES_MAX), is_grouped=scope.is_grouped, token=cursor.token
                 )
                 read, size = read + len(response.names), min(8 * size, NAMES_MAX)
+                passed += sum(name <= after for name in response.names)
                 if _would_end_early(cursor, response):
-                    cursor = self._begin(scope, cursor.prefix[:-1])
+                    cursor = self._at(scope, msgspec.structs.replace(cursor.marks[0], cut=cursor.marks[0].cut + 1))
                     continue
                 start = cursor.after
                 cursor = cursor.advanced(response, scope.prefix, self._clock.monotonic_s()).past(after).bounded()
@@ -227,24 +265,47 @@ class Cursors:
             self._forget(scope, cursor)  # A client that polls the end of a list must not get the same snapshot again.
         elif not scope.origin.lists_like_s3:
             self._keep(scope, cursor, cursor.after)  # The store was asked for more names than this page takes.
-        age_s = self._clock.monotonic_s() - cursor.began_s
-        return ListedPage(dict(names[:limit]), None if is_last else names[:limit][-1][0], age_s, proves_absence=True)
+        last = None if is_last else names[:limit][-1][0]
+        read_ms = self._clock.now_ms() - round(1000 * (self._clock.monotonic_s() - cursor.read_s))
+        mark = msgspec.structs.replace(cursor.marks_from(last or "")[0], read_ms=read_ms)
+        return ListedPage(dict(names[:limit]), last, bookmark=mark)
 
-    def _begin(self, scope: Scope, prefix: str) -> _Cursor:
-        now_s = self._clock.monotonic_s()
-        return _Cursor(prefix, now_s, now_s, scope.origin.lists_like_s3 or scope.origin.lists_in_order)
+    def _at(self, scope: Scope, mark: Bookmark) -> _Cursor:
+        now_s, now_ms = self._clock.monotonic_s(), self._clock.now_ms()
+        began_s, read_s = (now_s - abs(now_ms - at_ms) / 1000 for at_ms in (mark.began_ms, mark.read_ms))
+        prefix = scope.prefix[: len(scope.prefix) - mark.cut]
+        return _Cursor(
+            prefix, began_s, read_s, mark.is_ordered, (mark,), mark.token, after=mark.greatest, greatest=mark.greatest
+        )
 
-    def _nearest(self, scope: Scope, after: str) -> _Cursor | None:
-        """Return the cursor from which to continue. A first page has none, so that each list begins afresh."""
-        oldest_s = self._clock.monotonic_s() - (TOKEN_S if scope.origin.lists_like_s3 else SNAPSHOT_S)
-        self._kept = [(of, each) for of, each in self._kept if each.read_s > oldest_s]
-        usable = (each for of, each in self._kept if after and each.after <= after < each.until and of == scope)
-        return max(usable, key=lambda each: each.after, default=None)
+    def _resumed(self, scope: Scope, after: str, mark: Bookmark | None) -> _Cursor | None:
+        """Return the cursor at a bookmark, unless that has no token, or is beyond the page, or has expired."""
+        if mark is None or not mark.token or mark.greatest > after:
+            return None
+        return cursor if self._is_alive(scope, cursor := self._at(scope, mark)) else None
+
+    def _is_alive(self, scope: Scope, cursor: _Cursor) -> bool:
+        return self._clock.monotonic_s() - cursor.read_s < (TOKEN_S if scope.origin.lists_like_s3 else SNAPSHOT_S)
+
+    def _nearest(self, scope: Scope, after: str, reach: Reach) -> _Cursor | None:
+        """Return the kept cursor from which to continue, if there is one that is not behind the request's bookmark."""
+        oldest_s, mark = self._clock.monotonic_s() - (reach.max_age_s or 0), reach.bookmark or Bookmark()
+
+        def is_usable(cursor: _Cursor) -> bool:
+            if mark.start:
+                return cursor.start == mark.start and cursor.greatest >= mark.greatest
+            return cursor.began_s > oldest_s and (cursor.start is not None or reach.start is None)
+
+        self._kept = [(of, each) for of, each in self._kept if self._is_alive(of, each)]
+        near = (each for of, each in self._kept if each.after <= after < each.until and of == scope)
+        return max(filter(is_usable, near), key=lambda each: each.after, default=None)
 
     def _keep(self, scope: Scope, cursor: _Cursor, start: str) -> None:
         """Keep a cursor that has advanced from the name `start`, in place of the cursors that it has overtaken."""
 
         def is_overtaken(old: _Cursor) -> bool:
+            if scope.is_private:
+                return old.start == cursor.start
             is_older = old.began_s < cursor.began_s and start <= old.after <= cursor.complete_to
             return is_older or old.after == cursor.after
 
@@ -263,7 +324,7 @@ async def _jump(send: SendList, scope: Scope, after: str, limit: int) -> ListedP
     response = await request_names(send, scope.prefix, max(limit, 2), is_grouped=scope.is_grouped, after=after)
     names = sorted(response.names.items())[:limit]
     is_last = response.token is None and len(response.names) <= limit
-    return ListedPage(dict(names), None if is_last else names[-1][0], None, proves_absence=False)
+    return ListedPage(dict(names), None if is_last else names[-1][0])
 
 
 def _would_end_early(cursor: _Cursor, response: ListResponse) -> bool:

@@ -39,8 +39,8 @@ from impl.protocol.cache import Entry
 from impl.protocol.key_ranges import KeyRange, below, only
 from impl.protocol.pins import keys_of, merged
 
-FORMAT: Final = 2
-"""The file's `user_version`. The schema and the constructor also convert the formats 0 and 1."""
+FORMAT: Final = 3
+"""The file's `user_version`. The schema and the constructor also convert the formats 0 to 2."""
 FILE_PAGE_BYTES: Final = 8192
 LOG_BYTES: Final = 8 * 1024 * 1024
 """The size at which SQLite's write-ahead log is checkpointed. A single transaction may exceed it."""

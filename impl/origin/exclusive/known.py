@@ -23,10 +23,10 @@ from impl.base.summary import STORAGE_CLASS, attributes_in
 from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tier import OriginTier
-from impl.origin.index.index import Exchange, Index, OriginsPage
+from impl.origin.index.index import Exchange, Index
 from impl.origin.pages.calls import Key
-from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
-from impl.protocol.key_ranges import KeyRange, only
+from impl.protocol.cache import ANY_AGE, Description, ListStart, Observation, Page, PageQuery
+from impl.protocol.key_ranges import KeyRange, below, only
 from impl.protocol.origin_events import Published
 
 REFRESH_S: Final = 2.0
@@ -53,19 +53,21 @@ class FolderEntry(OriginEntry, frozen=True):
 class OriginRange(NamedTuple):
     """A page of an origin's entries by path. It is complete up to the path `end`, or to its end if that is None.
 
-    `age_s` and `proves_absence` are as in `ListedPage` (client/cursors.py).
+    `age_s` and `proves_absence` are as in `OriginPage`, and so is `start`.
     """
 
     entries: dict[str, OriginEntry]
     end: str | None
-    age_s: float | None = None
+    age_s: float = 0.0
     proves_absence: bool = True
+    start: ListStart | None = None
 
 
-ListOrigin = Callable[[str, int, str | None, bool], Awaitable[OriginRange]]
+ListOrigin = Callable[[str, int, str | None, bool, ListStart | None], Awaitable[OriginRange]]
 """A function that lists an origin by the cluster's paths.
 
-Its arguments are the prefix, the limit, the path after which to begin, and whether to send the delimiter `/`.
+Its arguments are the prefix, the limit, the path after which to begin, whether to send the delimiter `/`, and the
+index's notes for a new listing.
 """
 
 
@@ -132,23 +134,20 @@ class KnownKeys:
 
         Errors of the index propagate only if `must_publish` is true.
         """
-        note = self._index.note(tier.id, [query.keys]) if must_publish else self._try_note(tier, query.keys)
-        if (exchange := await note) is None:
-            listed = await _page_of(tier, ask, query)
-            return _range_of(tier, listed.page)._replace(age_s=listed.age_s)
-        page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
-        publish, seen = self._index.publish if must_publish else self._try_publish, replace(seen, is_exclusive=True)
-        if await publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen):
+        keys = below(query.prefix)
+        exchange = await (self._index.note(tier.id, [keys]) if must_publish else self._try_note(tier, keys))
+        page, found = await _page_of(tier, ask, query, exchange)
+        publish = self._index.publish if must_publish else self._try_publish
+        if exchange and await publish(*self._observed(exchange, query, page, found)):
             read_page = partial(self._index.page, tier.id, query, ANY_AGE)
             self._index.repairs.start((tier.id, query), read_page, partial(self.refresh_page, tier, query, ask))
-        return _range_of(tier, page)._replace(age_s=page.age_s)
+        return _range_of(tier, page)._replace(age_s=found.age_s)
 
     async def refresh_page(self, tier: OriginTier, query: PageQuery, ask: ListOrigin) -> Page:
         """List a page at the origin for the index, and return it. No client may see the result. Raises AmberioError."""
-        exchange = await self._index.note(tier.id, [query.keys], "background")
-        page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
-        seen = replace(seen, is_exclusive=True)
-        await self._index.publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen)
+        exchange = await self._index.note(tier.id, [below(query.prefix)], "background")
+        page, found = await _page_of(tier, ask, query, exchange)
+        await self._index.publish(*self._observed(exchange, query, page, found))
         return page
 
     async def record_register(
@@ -178,6 +177,13 @@ class KnownKeys:
         for task in self._refreshes:
             task.cancel()
         await asyncio.gather(*self._refreshes, return_exceptions=True)
+
+    def _observed(
+        self, exchange: Exchange, query: PageQuery, page: Page, found: OriginRange
+    ) -> tuple[Exchange, Observation]:
+        """Return what may be published of a page, with the exchange that has the notes of its listing."""
+        seen = replace(page.observation(query) if found.proves_absence else page.presences(), is_exclusive=True)
+        return self._index.continued(exchange, found.start or exchange.start, query), seen
 
     async def _try_note(self, tier: OriginTier, keys: KeyRange) -> Exchange | None:
         with suppress(AmberioError):
@@ -209,9 +215,12 @@ def _label(storage_class: str) -> str:
     return storage_class and f"{STORAGE_CLASS}={storage_class}\n"
 
 
-async def _page_of(tier: OriginTier, ask: ListOrigin, query: PageQuery) -> OriginsPage:
+async def _page_of(
+    tier: OriginTier, ask: ListOrigin, query: PageQuery, exchange: Exchange | None
+) -> tuple[Page, OriginRange]:
     start = f"{tier.bucket}/"
-    found = await ask(start + query.prefix, query.limit, start + query.after if query.after else None, query.is_grouped)
+    after = start + query.after if query.after else None
+    found = await ask(start + query.prefix, query.limit, after, query.is_grouped, exchange and exchange.start)
     objects = {
         tier.relative_key(path): Description(
             each.etag, each.size_bytes, each.modified_at_ms, _label(each.storage_class)
@@ -220,8 +229,7 @@ async def _page_of(tier: OriginTier, ask: ListOrigin, query: PageQuery) -> Origi
         if not isinstance(each, FolderEntry)
     }
     folders = sorted(tier.relative_key(path) for path, each in found.entries.items() if isinstance(each, FolderEntry))
-    page = Page(objects, folders, found.end and tier.relative_key(found.end))
-    return OriginsPage(page, found.age_s, found.proves_absence)
+    return Page(objects, folders, found.end and tier.relative_key(found.end)), found
 
 
 def _range_of(tier: OriginTier, page: Page) -> OriginRange:

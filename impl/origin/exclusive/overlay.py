@@ -15,6 +15,7 @@ encryption. The evictor records that beforehand (eviction/rows.py), and a list r
 """
 
 import asyncio
+import math
 import re
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -51,7 +52,7 @@ from impl.origin.exclusive.lookup import Lookup, decides
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.trace import Asked, LookupTrace
-from impl.protocol.cache import PageQuery
+from impl.protocol.cache import ListStart, PageQuery
 from impl.protocol.key_ranges import END
 from impl.protocol.lineage import is_multipart
 
@@ -75,6 +76,7 @@ class Overlay:
     def __init__(self, context: NodeContext, resolver: Resolver, lookup: Lookup, lister: Lister) -> None:
         self._settings = context.settings
         self._clock = context.clock
+        self._topology = context.topology
         self._trace = LookupTrace(context)
         self._resolver = resolver
         self._lookup = lookup
@@ -236,12 +238,14 @@ class Overlay:
         responses: list[tuple[OriginTier, Asked, float]] = []
         entries: Entries = {}
         ends: list[str] = []
+        # A client that asks the nodes in turn is up to one page for each node ahead of this node's cursor.
+        passed_max = (PAGE_MAX + 1) * (1 + len(self._topology.others)) if is_read else math.inf
         for tier in sources:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
             asked, lifetime_s = self._trace.begin(), tier.list_lifetime_s(self._settings.shipping)
             # A page expires at half of the lifetime. Listings end at a third, which leaves time to read the page.
-            options = ListOptions(ttl_s(tier) if query or current_read() else 0, lifetime_s / 3, may_jump=is_read)
+            options = ListOptions(ttl_s(tier) if query or current_read() else 0, lifetime_s / 3, passed_max)
             ask = partial(list_entries, tier, options=options)
             if query:
                 found = await self._lookup.known.record_page(tier, query, ask, must_publish=not is_read)
@@ -250,7 +254,7 @@ class Overlay:
             entries |= await self._visible(tier, found)
             ends += filter(None, (found.end,))
             self._trace.ask(asked, prefix, "list")
-            snapshot_s = 0 if tier.origin.lists_like_s3 else found.age_s or 0
+            snapshot_s = 0 if tier.origin.lists_like_s3 else found.age_s
             responses.append((tier, asked._replace(at_s=asked.at_s - snapshot_s), lifetime_s))
         own = await self._registers(prefix, rows, after, with_older, bool(query and query.is_grouped))
         read_s = self._clock.monotonic_s()
@@ -365,6 +369,7 @@ async def list_entries(
     rows: int,
     after: str | None,
     is_grouped: bool = False,
+    notes: ListStart | None = None,
     *,
     options: ListOptions = DEFAULT_OPTIONS,
 ) -> OriginRange:
@@ -374,6 +379,7 @@ async def list_entries(
         prefix: The prefix of the paths, which includes the bucket.
         after: The path after which the page begins, or None for the first page.
         is_grouped: Whether to send the delimiter `/`.
+        notes: The index's notes for a new listing, or None if the page is not published.
 
     Raises:
         OriginError: A request has failed, or has had no response within LIST_S.
@@ -388,7 +394,7 @@ async def list_entries(
     if tier.excess_bytes(prefix) > 0:
         return OriginRange({}, None)
     token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
-    options, is_proven = options._replace(is_grouped=is_grouped, timeout_s=LIST_S), True
+    options, pages = options._replace(start=notes, is_grouped=is_grouped, timeout_s=LIST_S), []
     for _ in range(REQUESTS_PER_PAGE_MAX):
         try:
             page = await unless_client_leaves(tier.origin_bucket.list(tier.key_of(prefix), token, rows, options))
@@ -399,12 +405,13 @@ async def list_entries(
             raise InvalidArgument(
                 f"the prefix {prefix[:200]!r} cannot be listed ({error}); use a shorter one"
             ) from error
-        is_proven &= page.proves_absence
+        pages.append(page)
         listed = (*page.objects, *map(FolderEntry.of, page.folders))
         by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in listed)
         found = {path: each for path, each in by_path if path > (after or start) and not tier.is_hidden(path)}
         if (token := page.next_token) is None or found:
-            return OriginRange(found, None if token is None else max(found), page.age_s, is_proven)
+            oldest, is_proven = max(pages, key=lambda each: each.age_s), all(each.proves_absence for each in pages)
+            return OriginRange(found, None if token is None else max(found), oldest.age_s, is_proven, oldest.start)
         if token.startswith(tier.reserved_prefix):
             token = max(token, tier.reserved_prefix + _AFTER_RESERVED)
     raise OriginUnavailable(f"{REQUESTS_PER_PAGE_MAX} responses of the origin have not filled one page")

@@ -2,13 +2,13 @@
 
 impl/protocol/cache.py explains the protocol, and `replica.py` has the other side. To cache a page of a list:
 
-    exchange = await index.note(origin.id, [query.keys])
-    page, seen = await index.observe_page(exchange, query, ask_the_origin)
-    await index.publish(exchange, seen)
+    exchange = await index.note(origin.id, [below(query.prefix)])
+    page, start = await ask_the_origin(query, exchange.start)
+    await index.publish(index.continued(exchange, start, query), page.observation(query))
     await index.page(origin.id, query, Freshness(ttl_s))  # returns the page, on any node
 """
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
@@ -17,16 +17,13 @@ from msgspec.structs import replace
 
 from impl.base.environment import Random
 from impl.base.errors import NotReady
-from impl.origin.index.rechecks import RECHECKS_MAX
 from impl.origin.index.repairs import Repairs
 from impl.origin.index.terms import Terms
-from impl.origin.index.trace import UNKNOWN, UNSEEN, IndexTrace, age_ms, states
+from impl.origin.index.trace import UNKNOWN, IndexTrace, age_ms, responses, states
 from impl.origin.pages.calls import (
     AbandonWrite,
     CacheCall,
     CacheCalls,
-    Doubts,
-    FindDoubts,
     Found,
     Key,
     Publish,
@@ -39,6 +36,7 @@ from impl.origin.pages.calls import (
 from impl.protocol.cache import (
     Description,
     Freshness,
+    ListStart,
     Note,
     Observation,
     Page,
@@ -80,24 +78,10 @@ class Exchange(NamedTuple):
         """
         return self._replace(may_install=False)
 
-    def backdated(self, age_s: float) -> "Exchange":
-        """Return this exchange for a response that was already `age_s` old, so that its entries expire sooner."""
-        notes = {
-            node: replace(note, monotonic_s=note.monotonic_s - age_s, wall_ms=note.wall_ms - round(1000 * age_s))
-            for node, note in self.notes.items()
-        }
-        return self._replace(notes=notes)
-
-
-class OriginsPage(NamedTuple):
-    """A page as an origin has listed it. `age_s` and `proves_absence` are as in `ListedPage` (client/cursors.py)."""
-
-    page: Page
-    age_s: float | None
-    proves_absence: bool
-
-
-AskPage = Callable[[PageQuery], Awaitable[OriginsPage]]
+    @property
+    def start(self) -> ListStart:
+        """What a listing that begins in this exchange must keep for its later pages."""
+        return ListStart(self.id, tuple(sorted(self.notes.items())))
 
 
 class Index:
@@ -124,18 +108,20 @@ class Index:
 
         Args:
             with_headers: Whether an object counts as unknown unless its headers are known. Otherwise the result has no
-                headers. Presumed headers count only if `freshness` accepts stale entries.
+                headers. Presumed headers, and what only lists have shown, count only if `freshness` accepts stale
+                entries.
             with_body: Whether to include the body of a small object, if one of the replicas that are asked has it.
         """
         request, term = await self._begin(key.origin_id, [only(key.key)], freshness.max_age_s)
+        if with_headers and not freshness.may_be_stale:
+            freshness = Freshness(freshness.max_age_s, freshness.suspicion, needs_read=True)
         decide = partial(_agreed_state, term.majority, freshness, with_headers)
         call = ReadEntry(key, term.number, freshness, with_body, request)
         found = await self._read(term, partition_of(key.origin_id, key.key), call, Found | None, decide)
         if found and self._trace.is_on:
             parts = states(Observation.of_keys({key.key: found.description}).facts)
-            self._trace.emit_parts(
-                "Answer", key.origin_id, parts, request=request, is_list=False, may_be_stale=freshness.may_be_stale
-            )
+            fields = {"request": request, "is_list": not with_headers, "may_be_stale": freshness.may_be_stale}
+            self._trace.emit_parts("Answer", key.origin_id, parts, **fields)
         return found
 
     async def page(self, origin_id: str, query: PageQuery, freshness: Freshness) -> Page | None:
@@ -175,29 +161,15 @@ class Index:
         calls = dict.fromkeys(exchange.notes, AbandonWrite(exchange.origin_id, list(keys)))
         await self._calls.ask_most(calls, type(None), 0)
 
-    async def observe_page(
-        self, exchange: Exchange, query: PageQuery, ask: AskPage, ask_anew: AskPage | None = None
-    ) -> tuple[Page, Observation]:
-        """List a page at the origin with `ask`, and return the page with what may be published of it (spec: Ask).
+    def continued(self, exchange: Exchange, start: ListStart, query: PageQuery) -> Exchange:
+        """Return the exchange in which to publish a page of the listing that began at `start` (spec: Continue).
 
-        A page that continues an earlier listing is corrected first (rechecks.py), and has the age of that listing.
-        If it cannot be corrected, it is replaced by the result of `ask_anew`, which must begin a new listing. A caller
-        may omit that function if the origin has no snapshots, or if registers overrule the page. Errors of both
-        functions propagate.
+        Both exchanges must have noted the query's whole prefix.
         """
-        rest, is_proven = query, True
-        while True:
-            page, age_s, proves_absence = await ask(rest)
-            doubts = Doubts() if age_s is None else await self._doubts(exchange, rest, page, age_s)
-            if doubts.has_unnamed and ask_anew:
-                page, age_s, proves_absence = await ask_anew(rest)
-            elif names := doubts.names:
-                current = {name: (await ask(PageQuery(name, "", 1, query.is_grouped))).page for name in names}
-                page = page.corrected(rest, current, names[-1] if len(names) == RECHECKS_MAX else page.next_after)
-            is_proven &= proves_absence
-            if page.objects or page.folders or page.next_after is None:
-                return replace(page, age_s=age_s or 0.0), page.observation(query) if is_proven else page.presences()
-            rest = replace(query, after=page.next_after)
+        if start == exchange.start:
+            return exchange
+        self._trace.emit("Continue", exchange.origin_id, [query.keys], request=exchange.id, first=start.request)
+        return exchange._replace(notes=dict(start.notes))
 
     async def publish(self, exchange: Exchange, seen: Observation) -> Collection[KeyRange]:
         """Make the origin's response durable at a majority. Call this before any client learns of the response.
@@ -206,8 +178,8 @@ class Index:
         hand them to `repairs`.
         """
         request, origin_id, notes, may_install, is_background = exchange
-        keys, parts = union(seen.facts), states(seen.facts, UNSEEN if seen.source == "list" else "")
-        self._trace.emit_parts("Ask", origin_id, parts, request=request, source=seen.source)
+        keys = union(seen.facts)
+        self._trace.emit_parts("Ask", origin_id, responses(seen), request=request, source=seen.source)
         term = self._routed(request, origin_id, keys, await self._terms.current())
         if is_new_term := any(note.term != term.number for note in notes.values()):
             notes = {}  # A slow reader of the old term must not find the response (spec: MayInstall).
@@ -216,8 +188,8 @@ class Index:
             for node in term.replicas
         }
         results: dict[str, Published] = {}
-        async with aclosing(self._calls.responses(calls, Published)) as responses:
-            async for node, result in responses:
+        async with aclosing(self._calls.responses(calls, Published)) as arriving:
+            async for node, result in arriving:
                 results[node] = result
                 if sum(each.is_stored for each in results.values()) >= term.majority:
                     break
@@ -246,18 +218,6 @@ class Index:
         term = await self._terms.current()
         if sum(node in nodes for node in term.replicas) >= term.majority:
             await self._terms.end(term)
-
-    async def _doubts(self, exchange: Exchange, query: PageQuery, page: Page, age_s: float) -> Doubts:
-        """Return the parts of a page that any of a majority of replicas has seen change in the last `age_s`."""
-        majority = (await self._terms.current()).majority
-        calls = {
-            node: FindDoubts(exchange.origin_id, note, age_s, query, page) for node, note in exchange.notes.items()
-        }
-        found = await self._calls.ask_most(calls, Doubts, majority)
-        if len(found) < majority:
-            raise NotReady(_NO_MAJORITY)
-        names = {name for each in found.values() for name in each.names}
-        return Doubts(sorted(names)[:RECHECKS_MAX], any(each.has_unnamed for each in found.values()))
 
     async def _grouped_from_keys(self, origin_id: str, query: PageQuery, freshness: Freshness) -> Page | None:
         """Put a grouped page together from ungrouped ones, or return None if one of those is not known.
@@ -304,8 +264,8 @@ class Index:
             return decide([await self._calls.ask(self._calls.node_id, call, response_type)])
         nodes = (self._calls.node_id, *self._calls.by_preference(partition), *term.replicas)
         calls, received = {node: call for node in nodes if node in term.replicas}, []
-        async with aclosing(self._calls.responses(calls, response_type, term.majority, is_hedged=True)) as responses:
-            async for _, response in responses:
+        async with aclosing(self._calls.responses(calls, response_type, term.majority, is_hedged=True)) as arriving:
+            async for _, response in arriving:
                 received.append(response)
                 if len(received) >= term.majority and (result := decide(received)):
                     return result
@@ -313,13 +273,13 @@ class Index:
 
 
 def _agreed_state(
-    majority: int, freshness: Freshness, with_headers: bool, responses: Sequence[Found | None]
+    majority: int, freshness: Freshness, with_headers: bool, received: Sequence[Found | None]
 ) -> Found | None:
     """Return the state of a key on which a majority of the responses agree, or None (MayAnswer in Cache.tla)."""
     if with_headers:
-        reports = [each for each in responses if each and each.description.is_complete]
+        reports = [each for each in received if each and each.description.is_complete]
     else:
-        reports = [replace(each, description=replace(each.description, headers=None)) for each in responses if each]
+        reports = [replace(each, description=replace(each.description, headers=None)) for each in received if each]
     for report in reports:
         agreeing = [each for each in reports if each is report or each.description.implies(report.description)]
         if len(agreeing) >= majority and not report.description.presumed:
@@ -331,7 +291,8 @@ def _agreed_state(
 
 
 def _found(state: Description, agreeing: Sequence[Found]) -> Found:
-    body, age_s = None, 0.0
+    body, age_s, is_only_listed = None, 0.0, True
     for each in agreeing:
         body, age_s = body or each.body or None, max(age_s, each.age_s)
-    return Found(state, body, age_s)
+        is_only_listed &= each.is_only_listed
+    return Found(state, body, age_s, "hit", is_only_listed)

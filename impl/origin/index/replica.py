@@ -4,7 +4,6 @@ Each action runs as a whole on the cache's thread, so no reader sees a change be
 recently read keys are also kept on the event loop, which forgets them before it queues a change.
 """
 
-import math
 from bisect import insort
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -18,14 +17,11 @@ from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
-from impl.origin.index.rechecks import doubts_about
 from impl.origin.index.table import IndexTable, Scanner
 from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, states, time_ms
 from impl.origin.pages.calls import (
     AbandonWrite,
-    Doubts,
     Drop,
-    FindDoubts,
     Found,
     Publish,
     Published,
@@ -34,7 +30,8 @@ from impl.origin.pages.calls import (
     Suspect,
     TakeNote,
 )
-from impl.protocol.cache import Entry, Fact, Generations, Note, Scan, age_s, cut
+from impl.protocol.cache import Entry, Fact, Note, Scan, cut
+from impl.protocol.generations import Generations
 from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_covered, is_within, next_key, only, union
 
 ENTRY_MEMORY_BYTES: Final = 4096
@@ -62,7 +59,7 @@ class IndexReplica:
         self._random = random
         self._store = store
         self._trace = trace
-        self._generations = Generations(advanced.cache_generations_max, clock.monotonic_s())
+        self._generations = Generations(advanced.cache_generations_max)
         self._step_keys = advanced.job_page_rows
         self._recent_max = 1 + advanced.cache_memory_bytes // ENTRY_MEMORY_BYTES
         self._recent = OrderedDict[tuple[str, str], Entry | object]()
@@ -123,25 +120,6 @@ class IndexReplica:
         """Accept the responses to background requests again for the keys of a write that has failed."""
         await self._store.steps.alone(partial(self._end_writes, call.origin_id, call.keys))
 
-    async def doubts(self, call: FindDoubts) -> Doubts:
-        """Compare a page from an origin's snapshot with this replica's entries, and return what may be outdated in it.
-
-        If the cache's file fails, no entry can confirm the page, so any change in its range makes it doubtful.
-        """
-
-        def find() -> Doubts:
-            since_s = call.note.monotonic_s - call.age_s if call.note.process == self._process else -math.inf
-            changes = self._generations.since_time(since_s, call.origin_id)
-
-            def compare(file: CacheFile) -> Doubts:
-                table, is_complete = IndexTable(file, call.origin_id), self._generations.reaches(since_s)
-                return doubts_about(table, call.query, call.page, changes, is_complete=is_complete)
-
-            has_changed = any(call.query.keys.overlaps(keys) for _, keys in changes)
-            return self._store.with_file(compare, Doubts(has_unnamed=has_changed))
-
-        return await self._store.steps.alone(find)
-
     async def publish(self, call: Publish) -> Published:
         """Store an observation. Where it may be outdated, only remove what contradicts it.
 
@@ -166,7 +144,7 @@ class IndexReplica:
         ranges = [only(key) for key in call.keys]
 
         def mark(file: CacheFile) -> None:
-            self._generations.advance(call.origin_id, "suspicion", ranges, self._clock.monotonic_s())
+            self._generations.advance(call.origin_id, "suspicion", ranges)
             with file.changing_entries():
                 IndexTable(file, call.origin_id).suspect(call.keys)
 
@@ -190,7 +168,7 @@ class IndexReplica:
                 table.forget_folders([Fact(prefix, next_key(prefix), None)])
 
         def overtake_and_isolate() -> None:
-            self._generations.advance(origin_id, "fact", [keys], self._clock.monotonic_s())
+            self._generations.advance(origin_id, "fact", [keys])
             self._store.with_file(isolate, None)
 
         if not call.with_pages:
@@ -222,7 +200,7 @@ class IndexReplica:
         if self._trace.is_on:
             fields = {"request": call.request, "term": call.term, "at_ms": time_ms(now)}
             self._trace.emit_parts("Read", call.key.origin_id, states([own]), **fields)
-        return Found(own.description, age_s=age_s(own.note, now))
+        return Found(own.description, age_s=call.freshness.age_s(own, now), is_only_listed=own.read is None)
 
     @cached_property
     def _process(self) -> str:
@@ -253,7 +231,7 @@ class IndexReplica:
 
     def _begin_update(self, call: Publish) -> _Update:
         origin_id, seen, note, process = call.origin_id, call.observation, call.note, self._process
-        if note and (note.process != process or not self._generations.remembers(note)):
+        if note and note.process != process:
             note = None
         changed = self._changed_since(note, call) if note else [below("")]
         suspected = self._generations.since(note, origin_id, "suspicion") if note else []
@@ -266,20 +244,22 @@ class IndexReplica:
             pieces = [(fact, installs) for fact, installs in pieces if installs]
             seen = replace(seen, facts=[fact for fact, _ in pieces], folders=[])
         ranges = union(seen.facts)
-        self._generations.advance(origin_id, "fact", ranges, self._clock.monotonic_s())
-        self._generations.advance(origin_id, "folder", map(below, seen.folders), self._clock.monotonic_s())
+        self._generations.advance(origin_id, "fact", ranges)
+        self._generations.advance(origin_id, "folder", map(below, seen.folders))
         parts: list[Part] = [(fact, {"installs": installs}) for fact, installs in pieces]
         self._trace.emit_parts("Publish", origin_id, parts, request=call.request)
 
         def store(file: CacheFile) -> list[KeyRange]:
-            table, lacking, is_list = IndexTable(file, origin_id), list[KeyRange](), seen.source == "list"
+            table = IndexTable(file, origin_id)
+            spared = self._spare(table, call.request, origin_id, seen.facts) if seen.may_hide else []
+            lacking, stored = list(spared), _without(pieces, spared)
             if note:
-                table.install([fact for fact, installs in pieces if installs], note, is_list=is_list)
-            for fact in (fact for fact, installs in pieces if not installs):
-                lacking += map(only, table.reconcile(fact, is_list=is_list))
+                table.install([fact for fact, installs in stored if installs], note, seen.source)
+            for fact in (fact for fact, installs in stored if not installs):
+                lacking += map(only, table.reconcile(fact, seen.source))
             if seen.is_exclusive:
                 table.forget_covered_folders(seen.facts)
-            else:
+            elif seen.source != "denial":
                 table.forget_folders(seen.facts)
             for folder in map(below, seen.folders):
                 # Any absence may hide the object for which the origin has listed the folder.
@@ -294,6 +274,12 @@ class IndexReplica:
 
         return _Update(ranges, is_overtaken, store)
 
+    def _spare(self, table: IndexTable, request: str, origin_id: str, facts: Sequence[Fact]) -> list[KeyRange]:
+        """Mark the objects that a list may have hidden as suspect, and return their keys (spec: Spare)."""
+        table.suspect(omitted := table.omitted_from(facts))
+        self._trace.emit("Spare", origin_id, spared := list(map(only, omitted)), request=request)
+        return spared
+
     def _changed_since(self, note: Note, call: Publish) -> list[KeyRange]:
         """Return the ranges in which another response may be newer than the call's observation, in order.
 
@@ -302,6 +288,15 @@ class IndexReplica:
         folders, facts = self._generations.since(note, call.origin_id, "folder"), call.observation.facts
         denied = (each for each in folders if is_covered(each, facts))
         return union((*self._generations.since(note, call.origin_id, "fact"), *denied))
+
+
+def _without(pieces: Sequence[tuple[Fact, bool]], spared: Sequence[KeyRange]) -> Sequence[tuple[Fact, bool]]:
+    """Return the result of `cut` without some single keys."""
+    if not spared:
+        return pieces
+    installing = union(fact for fact, installs in pieces if installs)
+    parts = (fact for fact, _ in cut((fact for fact, _ in pieces), spared) if not is_within(fact.start, spared))
+    return [(fact, is_within(fact.start, installing)) for fact in parts]
 
 
 def _in_disjoint_runs(calls: Sequence[Publish]) -> Iterator[list[Publish]]:

@@ -21,10 +21,12 @@ from impl.protocol.cache import (
     Note,
     PageQuery,
     Scan,
+    Source,
     Suspicion,
     age_s,
     agreed,
     installed,
+    may_be_hidden,
 )
 from impl.protocol.key_ranges import KeyRange, below, next_key, only, union
 
@@ -68,12 +70,18 @@ class IndexTable:
         """Return whether some of these keys are known, and none of them is known to have an object."""
         return any(self.overlapping(keys)) and all(entry.description.etag is None for entry in self.overlapping(keys))
 
-    def install(self, facts: Sequence[Fact], note: Note, *, is_list: bool) -> None:
+    def omitted_from(self, facts: Sequence[Fact]) -> list[str]:
+        """Return the keys that a list's facts call absent, although their objects have been read or written."""
+        stated = {fact.start: fact.description for fact in facts}
+        known = (entry for keys in union(facts) for entry in self._starting_in(keys))
+        return [entry.start for entry in known if may_be_hidden(entry, stated.get(entry.start, ABSENT))]
+
+    def install(self, facts: Sequence[Fact], note: Note, source: Source) -> None:
         """Replace all that is known about some disjoint ranges with newer facts.
 
         Adjacent facts, such as those of a page, share their queries.
         """
-        new = {fact.start: installed(fact, note, None, is_list=is_list) for fact in facts}
+        new = {fact.start: installed(fact, note, None, source) for fact in facts}
         by_start = {fact.start: fact for fact in facts}
         outside: list[Entry] = []
         for keys in union(facts):
@@ -84,16 +92,16 @@ class IndexTable:
                 ends = (whole.start, old.start), (old.stop, whole.stop)
                 outside += (whole.within(start, stop) for start, stop in ends if start < stop)
                 if fact := by_start.get(old.start):
-                    new[old.start] = installed(fact, note, old, is_list=is_list)
+                    new[old.start] = installed(fact, note, old, source)
                 if not fact or old.stop > fact.stop or not new[old.start].description.implies(old.description):
                     self._delete(old)
         self._put(*outside, *new.values())
 
-    def reconcile(self, fact: Fact, *, is_list: bool) -> list[str]:
+    def reconcile(self, fact: Fact, source: Source) -> list[str]:
         """Remove whatever contradicts a fact of unknown order. Return the keys that now lack the fact's state."""
         lacking = []
         for old in self._isolated(fact):
-            if (left := agreed(old, fact.at(old.start), is_list=is_list)) != old:
+            if (left := agreed(old, fact.at(old.start), source)) != old:
                 lacking.append(old.start)
                 self._delete(old)
                 if left:

@@ -8,12 +8,13 @@ import msgspec
 import xxhash
 
 from impl.base.environment import Random
-from impl.protocol.cache import ABSENT, Description, Fact, Note
+from impl.protocol.cache import ABSENT, Description, Fact, Note, Observation
 from impl.protocol.key_ranges import END, KeyRange, below, next_key, only
 from impl.tracing.tracer import SharedTrace
 
 UNKNOWN: Final = "*"
 UNSEEN: Final = "-"
+OMITTED: Final = "?"
 TLC_INT_MAX: Final = 2**31 - 1
 
 Part = tuple[KeyRange, dict[str, object]]
@@ -60,6 +61,16 @@ def states(facts: Iterable[Fact], headers: str = "") -> Iterator[Part]:
                 yield KeyRange(next_key(fact.start), fact.stop), _state(ABSENT, headers)
         else:
             yield fact, _state(ABSENT, headers)
+
+
+def responses(seen: Observation) -> Iterator[Part]:
+    """Yield what an observation says of its keys, as the responses of the event Ask."""
+    for keys, state in states(seen.facts):
+        if seen.source == "denial":
+            state["object"] = UNSEEN
+        elif seen.source == "list" and state["object"] != UNKNOWN:
+            state["headers"] = OMITTED if seen.may_hide and not state["object"] else UNSEEN
+        yield keys, state
 
 
 def time_ms(note: Note) -> int:

@@ -18,7 +18,7 @@ from impl.node.context import NodeContext
 from impl.origin.client.link import Traffic
 from impl.origin.disk.file import Extent, Usage
 from impl.origin.progress import Flow
-from impl.protocol.cache import Description, Entry, Freshness, Note, Observation, Page, PageQuery, ranked
+from impl.protocol.cache import Description, Entry, Freshness, Note, Observation, PageQuery, ranked
 from impl.protocol.key_ranges import KeyRange
 
 STRAGGLER_S: Final = 0.5
@@ -94,12 +94,14 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
         description: The object's ETag, size and headers. The ETag is None if the key has no object.
         body: The whole body of a small object if it is readily available, and otherwise None.
         age_s: The age of the entry that was used.
+        is_only_listed: Whether only lists have shown this state. Reads accept that only in an outage.
     """
 
     description: Description
     body: bytes | None = None
     age_s: float = 0.0
     status: CacheStatus = "hit"
+    is_only_listed: bool = False
 
 
 class Published(msgspec.Struct, frozen=True, array_like=True):
@@ -330,32 +332,6 @@ class AbandonWrite(_Call, frozen=True):
 
     origin_id: str
     keys: list[str]
-
-
-class FindDoubts(_Call, frozen=True):
-    """A call for the names of an origin's page that may be outdated (index/rechecks.py). The response is `Doubts`.
-
-    The page's listing began at most `age_s` before this replica took `note`.
-    """
-
-    origin_id: str
-    note: Note
-    age_s: float
-    query: PageQuery
-    page: Page
-
-
-class Doubts(msgspec.Struct, frozen=True):
-    """The parts of an origin's page that may be outdated.
-
-    Attributes:
-        names: The first keys and folders that must be listed again, in order.
-        has_unnamed: Whether the page may also be wrong about keys that the replica cannot name. The whole page must
-            then come from a new listing.
-    """
-
-    names: list[str] = []
-    has_unnamed: bool = False
 
 
 class Publish(_Call, frozen=True):
@@ -612,7 +588,7 @@ HolderCall = PollPin | Inspect | HoldBlock | ReleaseBlocks | FindParts
 PinCall = HolderCall | ReportPin
 ProvisionalCall = PutProvisional | TakeProvisional | RenameProvisional | DropProvisional
 PagesCall = ReadPages | PeekPages | DropPages | PutPages | ProvisionalCall
-ReplicaCall = ReadPage | TakeNote | AbandonWrite | FindDoubts | Publish | Suspect
+ReplicaCall = ReadPage | TakeNote | AbandonWrite | Publish | Suspect
 CacheCall = Lookup | Refresh | ReadEntry | ReplicaCall | HasPages | PagesCall
 OriginCall = CacheCall | PinCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments | AwaitTurn
 _LongCall = Lookup | Refresh | LookUpPath | ReadPages | Drop | Report | PinCall

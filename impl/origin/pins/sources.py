@@ -148,8 +148,9 @@ class SharedSource:
             return None
         client = await bucket.origins.current_client(bucket.name, self.origin.id)
         exchange = await bucket.index.note(self.origin.id, [only(key)], "background")
-        with in_exchange(exchange.id):
-            state = await describe(client, key)
+        async with bucket.lookups.revoking(self._key(key)):
+            with in_exchange(exchange.id):
+                state = await describe(client, key)
         if self._succeeds(old, state) and (body := body_of(self._key(key), state)) != fetched:
             await bucket.suspect([key])
             return CurrentObject(key, state.size_bytes, body)
@@ -167,7 +168,8 @@ class SharedSource:
     async def read(self, found: CurrentObject, span: range) -> bytes:
         assert found.body is not None
         try:
-            return await self.bucket.pages.block(found.body, span)
+            async with self.bucket.lookups.revoking(self._key(found.key)):
+                return await self.bucket.pages.block(found.body, span)
         except ReplacedMeanwhile:
             await self.refresh(found.key)
             raise

@@ -7,6 +7,7 @@ plain PUT is acknowledged before that HEAD, because its request says enough to s
 
 import asyncio
 import math
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, aclosing, suppress
 from functools import partial
@@ -19,13 +20,16 @@ from impl.base.errors import (
     AmberioError,
     AttachmentConflict,
     NegativeResponse,
+    OriginRefused,
     OutcomeUnknown,
     ReplacedMeanwhile,
 )
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import IN_BACKGROUND, note_miss
+from impl.origin.client.cursors import Bookmark, Reach
 from impl.origin.client.exchange import in_exchange
 from impl.origin.client.link import Traffic
+from impl.origin.client.listing import NAMES_MAX
 from impl.origin.client.requests import SSE, OriginRequest, text_of
 from impl.origin.client.responses import OriginResponse
 from impl.origin.connections import Origins
@@ -33,13 +37,16 @@ from impl.origin.definition import Origin
 from impl.origin.index.index import Exchange, Index
 from impl.origin.pages.calls import STRAGGLER_S, CacheStatus, Found, Key, Lookup, MaxAges, Refresh, Wanted
 from impl.origin.pages.pages import Pages
+from impl.origin.shared.lists import OriginsPage
 from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import body_of, describe, observation_of, presumed_after, refuse_ciphertext
 from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
 
 SEARCHED_FOLDERS_MAX: Final = 16
-"""The most folders above a key that a read looks up in the index. For a deeper key, asking the origin is cheaper."""
+"""The most folders above a key that a read looks up in the index. A deeper key counts as possibly hidden."""
+_UNLISTED_FOLDER: Final = re.compile(r"(^|/)\.uploads/|\.versions/")
+"""The folders that SeaweedFS leaves out of its lists."""
 _ABOUT_OBJECT: Final = (404, 405, 409, 412, 416)
 """The HTTP error statuses that reveal something about a key's state. A read of a delete marker gets 405."""
 
@@ -100,10 +107,8 @@ class SharedBucket(msgspec.Struct, frozen=True):
         call = Lookup(self._key(key), self._ages(max_age_s), wanted, needs_checksum, IN_BACKGROUND.get())
         try:
             found = await self.lookups.lookup(call)
-            if found.description.etag is None and await self._may_be_hidden(key, found.description):
-                found = await self.lookups.lookup(replace(call, ages=MaxAges(0, call.ages.outage_s)))
-                if found.status == "stale" and found.age_s < call.ages.ttl_s:  # it had only exceeded the age of 0
-                    found = replace(found, status="hit")
+            if found.description.etag is None and found.is_only_listed and await self._may_be_hidden(key):
+                found = await self.lookups.lookup(replace(call, ages=MaxAges(0, 0)))
         except AmberioError:
             note_miss()
             raise
@@ -112,15 +117,18 @@ class SharedBucket(msgspec.Struct, frozen=True):
         return found
 
     async def page(
-        self, query: PageQuery, max_age_s: float | None = None, *, may_jump: bool = False
-    ) -> tuple[Page, CacheStatus]:
-        """Return a page of the bucket's objects, and where it came from.
+        self, query: PageQuery, max_age_s: float | None, bookmark: Bookmark | None
+    ) -> tuple[OriginsPage, CacheStatus]:
+        """Return a page of a client's list, and where it came from. `max_age_s` is as for `lookup`.
 
-        `max_age_s` is as for `lookup`, and `may_jump` as for `Cursors.page`.
+        `bookmark` is that of the list's previous page. Without one, a position is the client's own choice, and begins
+        a new list.
         """
         if not query.limit or query.keys.start >= query.keys.stop:
-            return Page({}, [], None), "hit"
-        return await self.lookups.page(self.name, self.origin.id, query, self._ages(max_age_s), may_jump=may_jump)
+            return OriginsPage(Page({}, [], None), bookmark), "hit"
+        bookmark = bookmark if query.after else Bookmark()
+        reach = Reach(bookmark=bookmark, passed_max=NAMES_MAX if bookmark else 0)
+        return await self.lookups.page(self._key(query.prefix), query, self._ages(max_age_s), reach)
 
     async def warm_entry(self, key: str, wanted: Wanted | None) -> Found:
         """Look a key up as `lookup` does, but never accept an expired entry, and repeat a lookup that loses a race.
@@ -131,13 +139,19 @@ class SharedBucket(msgspec.Struct, frozen=True):
         return await self.index.repairs.fill(read_index, partial(self.lookup, key, wanted, self.origin.ttl_s))
 
     async def warm_page(self, query: PageQuery) -> Page:
-        """List a page at the origin, and repeat a list that loses a race.
+        """List a page at the origin, from any listing that is no older than the caller's own list.
 
-        Raises Overloaded if concurrent requests keep the page out of the index.
+        If the page loses a race, a new listing begins. Raises Overloaded if concurrent requests keep the page out of
+        the index.
         """
-        read_index = partial(self.index.page, self.origin.id, query, ANY_AGE)
-        page, _ = await self.index.repairs.fill(read_index, partial(self.page, query, 0))
-        return page
+        reaches = iter([Reach(max_age_s=self.origins.link(self.name).cursors.list_age_s())])
+
+        async def ask_origin() -> Page:
+            reach = next(reaches, Reach(max_age_s=0))
+            listed, _ = await self.lookups.page(self._key(query.prefix), query, MaxAges(0, 0), reach)
+            return listed.page
+
+        return await self.index.repairs.fill(partial(self.index.page, self.origin.id, query, ANY_AGE), ask_origin)
 
     async def read(self, key: str, found: Found, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         """Yield the bytes [start, stop) of the version of an object that `lookup` has found.
@@ -153,6 +167,9 @@ class SharedBucket(msgspec.Struct, frozen=True):
                     yield piece
         except ReplacedMeanwhile:
             await self.suspect([key])
+            raise
+        except OriginRefused as refusal:
+            await self.lookups.revoke_if_denied(self._key(key), refusal)
             raise
 
     async def prefetch(self, key: str, found: Found, start: int, stop: int) -> None:
@@ -263,17 +280,23 @@ class SharedBucket(msgspec.Struct, frozen=True):
         state = await self.state_at_origin(key, _customer_key(request))
         return observation_of(key, state) if state else Observation.of_keys({key: None})
 
-    async def _may_be_hidden(self, key: str, description: Description) -> bool:
-        """Return whether an absent key is so only according to a list that may have omitted it.
+    async def _may_be_hidden(self, key: str) -> bool:
+        """Return whether a list of the origin may omit a key although it has an object.
 
-        A store that keeps keys as files, such as MinIO, does not list `a/b` if `a` is an object too.
+        A store that keeps keys as files, such as MinIO, does not list `a/b` if `a` is an object too. If nothing is
+        known of `a`, any other key that is known below it shows that the store lists that folder.
         """
-        if self.origin.merges_slashes and description.headers is None:
-            if key.count("/") > SEARCHED_FOLDERS_MAX:
-                return True
-            while key := key.rpartition("/")[0]:
-                if (above := await self.index.get(self._key(key), ANY_AGE)) and above.description.etag:
+        if not self.origin.merges_slashes:
+            return False
+        if key.count("/") > SEARCHED_FOLDERS_MAX or _UNLISTED_FOLDER.search(key):
+            return True
+        while key := key.rpartition("/")[0]:
+            if (above := await self.index.get(self._key(key), ANY_AGE)) is None:
+                below = await self.index.page(self.origin.id, PageQuery(f"{key}/", "", 1, is_grouped=True), ANY_AGE)
+                if not (below and (below.objects or below.folders)):
                     return True
+            elif above.description.etag:
+                return True
         return False
 
     def _ages(self, max_age_s: float | None) -> MaxAges:

@@ -1,18 +1,18 @@
 """Asks a shared origin for a page of a list, in the terms of the index."""
 
-import math
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from impl.base.errors import OriginUnavailable
 from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, RESTORE, STORAGE_CLASS
 from impl.origin.client.client import OriginClient
-from impl.origin.client.cursors import Scope
+from impl.origin.client.cursors import Bookmark, Reach, Scope
 from impl.origin.client.listing import NO_PROGRESS, REQUESTS_PER_PAGE_MAX, ListedObject
 from impl.origin.client.requests import OriginRequest
 from impl.origin.definition import RESERVED
-from impl.origin.index.index import OriginsPage
 from impl.origin.shared.misses import listed_labels
 from impl.protocol.cache import Description, Page, PageQuery
 from impl.protocol.key_ranges import END
@@ -20,13 +20,19 @@ from impl.protocol.key_ranges import END
 WITH_RESTORE_STATUS: Final = {"x-amz-optional-object-attributes": "RestoreStatus"}
 
 
-async def list_page(
-    client: OriginClient, query: PageQuery, *, max_age_s: float, lifetime_s: float = math.inf, may_jump: bool = False
-) -> OriginsPage:
+class OriginsPage(NamedTuple):
+    """A page with the place of the next one. `bookmark` and `passed` are as in `ListedPage` (client/cursors.py)."""
+
+    page: Page
+    bookmark: Bookmark | None
+    passed: int = 0
+
+
+async def list_page(client: OriginClient, query: PageQuery, reach: Reach) -> OriginsPage:
     """Return a page of the origin's objects in the byte order of their keys, without the origin's prefix.
 
-    The page may have fewer names than the query's limit although more follow, but then it has at least one. The other
-    arguments are as for `Cursors.page`. Raises OriginError if a request fails or a response is invalid.
+    The page may have fewer names than the query's limit although more follow, but then it has at least one. Raises
+    OriginError if a request fails or a response is invalid.
     """
 
     async def send(arguments: Mapping[str, str]) -> bytes:
@@ -35,15 +41,14 @@ async def list_page(
     start = client.origin.location.prefix
     scope = Scope(client.origin, start + query.prefix, query.is_grouped)
     after = start + query.after if query.after and query.after >= query.prefix else ""
-    is_proven = True
+    earlier: list[Bookmark | None] = []
     for _ in range(REQUESTS_PER_PAGE_MAX):
-        listed = await client.link.cursors.page(
-            send, scope, after, query.limit, max_age_s, lifetime_s=lifetime_s, may_jump=may_jump
-        )
-        is_proven &= listed.proves_absence
+        listed = await client.link.cursors.page(send, scope, after, query.limit, reach)
+        earlier.append(listed.bookmark)
         names = visible_names(query, (name.removeprefix(start) for name in listed.names))
         if names or listed.next_after is None:
             break
+        reach = reach._replace(bookmark=listed.bookmark)
         after = start + RESERVED + END if listed.next_after.startswith(start + RESERVED) else listed.next_after
     else:
         raise OriginUnavailable(NO_PROGRESS)
@@ -51,8 +56,11 @@ async def list_page(
     objects = {key: description_of(each) for key in keys if (each := listed.names[start + key])}
     if len(objects) < len(keys):
         raise OriginUnavailable("the origin lists a common prefix that its request does not allow")
-    page = Page(objects, [name for name in names if name not in objects], listed.next_after and names[-1])
-    return OriginsPage(page, listed.age_s, is_proven)
+    page = Page(objects, [name for name in names if name not in objects], listed.next_after and names[-1], listed.age_s)
+    first, last = earlier[0], listed.bookmark
+    if not (first and last and all(earlier)):
+        return OriginsPage(page, None)
+    return OriginsPage(page, replace(last, start=first.start, began_ms=first.began_ms), listed.passed)
 
 
 def visible_names(query: PageQuery, keys: Iterable[str]) -> list[str]:

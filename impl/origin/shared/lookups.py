@@ -5,25 +5,26 @@ that began after the reader arrived. If one is already running, the reader waits
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable
-from contextlib import suppress
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Hashable, Iterable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from impl.base.environment import Clock
 from impl.base.errors import AmberioError, OriginRefused, Overloaded
 from impl.base.request_scope import unless_client_leaves
-from impl.base.requester import list_age_s
 from impl.base.shares import Holder, Shares
+from impl.origin.client.cursors import WAITING_MAX, Reach
 from impl.origin.client.exchange import in_exchange
+from impl.origin.client.listing import NAMES_MAX
 from impl.origin.connections import Origins
 from impl.origin.index.index import Exchange, Index, Purpose
 from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Key, Lookup, MaxAges, Refresh, Wanted
-from impl.origin.shared.lists import list_page
-from impl.origin.shared.misses import CHECKSUM_UNKNOWN, Misses, observation_of
+from impl.origin.shared.lists import OriginsPage, list_page
+from impl.origin.shared.misses import CHECKSUM_UNKNOWN, Misses, denial_of, is_denial, observation_of
 from impl.protocol.cache import (
     ANY_AGE,
     Description,
@@ -35,7 +36,7 @@ from impl.protocol.cache import (
     Suspicion,
     partition_of,
 )
-from impl.protocol.key_ranges import only
+from impl.protocol.key_ranges import below, only
 
 STALE_AFTER_S: Final = 2.0
 """The time for which a reader waits for the origin, if it may be served an expired entry instead."""
@@ -45,8 +46,9 @@ MISSES_MAX: Final = 2048
 """The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
 PRESUMED_MAX: Final = 64
 """The number of objects with a presumed time for which a page waits. With more, listing the origin is cheaper."""
+_UNDOUBTED: Final = Freshness(math.inf)
 
-T = TypeVar("T", Found, Page)
+T = TypeVar("T", Found, OriginsPage)
 Select = Callable[[Observation], Awaitable[Observation]]
 
 
@@ -59,6 +61,7 @@ class _Question(Generic[T]):
     ages: MaxAges
     ask_index: Callable[[Freshness], Awaitable[T | None]]
     ask_origin: Callable[[], Awaitable[T]]
+    age_s: Callable[[T], float]
 
 
 class _Miss(NamedTuple):
@@ -69,8 +72,7 @@ class _Miss(NamedTuple):
 class Lookups:
     """The component that describes the keys of shared origins. Methods raise OriginError and the errors of `Index`."""
 
-    def __init__(self, index: Index, calls: CacheCalls, origins: Origins, misses: Misses, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, index: Index, calls: CacheCalls, origins: Origins, misses: Misses) -> None:
         self._index = index
         self._calls = calls
         self._origins = origins
@@ -91,25 +93,27 @@ class Lookups:
             replace(call, wanted=None),
             partial(self._fetch_unless_refreshed, call, self._in_progress.get(call.key)),
         )
-        found, status = await self._answer(_Question(name, call.key, call.ages, partial(self._known, call), fetch))
+        question = _Question(name, call.key, call.ages, partial(self._known, call), fetch, lambda each: each.age_s)
+        found, status = await self._answer(question)
         return replace(found, status=status)
 
-    async def page(
-        self, bucket: str, origin_id: str, query: PageQuery, ages: MaxAges, *, may_jump: bool
-    ) -> tuple[Page, CacheStatus]:
-        """Return a page of a list, and where it came from. `may_jump` is as for `Cursors.page`."""
-        prefix = Key(bucket, origin_id, query.prefix)
-        known = partial(self._known_page, prefix, query)
-        if ages.ttl_s and (page := await known(Freshness(ages.ttl_s))):
-            return page, "hit"
-        name, fetch = (
-            (prefix, query, ages, may_jump),
-            partial(self._fetch_page, prefix, query, ages.ttl_s, may_jump=may_jump),
-        )
-        found, status = await unless_client_leaves(self._answer(_Question(name, prefix, ages, known, fetch)))
-        if status == "miss" and found.age_s > ages.ttl_s + list_age_s(self._clock.now_ms()):
-            found = await unless_client_leaves(fetch())  # The miss was another client's, whose list began earlier.
-        return found, status
+    async def page(self, prefix: Key, query: PageQuery, ages: MaxAges, reach: Reach) -> tuple[OriginsPage, CacheStatus]:
+        """Return a page of a list, and where it came from. A page from the index keeps the request's bookmark."""
+
+        async def known(freshness: Freshness) -> OriginsPage | None:
+            page = await self._known_page(prefix, query, freshness)
+            return None if page is None else OriginsPage(page, reach.bookmark)
+
+        async def fetch() -> OriginsPage:
+            listed = await self._fetch_page(prefix, query, reach)
+            if ages.ttl_s and reach.bookmark is None:
+                await self._read_ahead(prefix, query, listed)
+            return listed
+
+        if ages.ttl_s and (hit := await known(Freshness(ages.ttl_s))):
+            return hit, "hit"
+        question = _Question((prefix, query, ages, reach), prefix, ages, known, fetch, lambda each: each.page.age_s)
+        return await unless_client_leaves(self._answer(question))
 
     async def refresh(self, call: Refresh) -> None:
         """Have the node that caches a key's first block ask the origin about the key, without a client."""
@@ -125,17 +129,32 @@ class Lookups:
     async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float, select: Select) -> Page:
         """List a page at the origin for the index, and return it. No client may see the result.
 
-        `max_age_s` is as for `Cursors.page`. `select` returns the part of the observation that is published.
+        A listing that is younger than `max_age_s` may be continued. `select` returns the part of the observation that
+        is published.
         """
-        return await self._fetch_page(prefix, query, max_age_s, "background", select=select)
+        return (await self._fetch_page(prefix, query, Reach(max_age_s=max_age_s), "background", select)).page
 
     async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
-        """Publish an observation, and repair the single keys that it leaves unknown. A new folder may be too large."""
+        """Publish an observation, and repair the single keys that it leaves in doubt. A new folder may be too large."""
         for keys in await self._index.publish(exchange, seen):
             if keys.is_one_key:
                 key = Key(bucket, exchange.origin_id, keys.start)
-                read_key = partial(self._index.get, key, ANY_AGE, with_headers=True)
+                read_key = partial(self._index.get, key, _UNDOUBTED if seen.may_hide else ANY_AGE, with_headers=True)
                 self._index.repairs.start(key, read_key, partial(self._fetch, key, None, "background"))
+
+    @asynccontextmanager
+    async def revoking(self, key: Key) -> AsyncIterator[None]:
+        """Make the cache stop serving an object, even in an outage, if the origin denies the block access to it."""
+        try:
+            yield
+        except OriginRefused as refusal:
+            await self.revoke_if_denied(key, refusal)
+            raise
+
+    async def revoke_if_denied(self, key: Key, refusal: OriginRefused) -> None:
+        """Drop what reads have shown of an object, if a request for it has got the origin's AccessDenied."""
+        if is_denial(refusal):
+            await self._index.publish(await self._index.note(key.origin_id, [only(key.key)]), denial_of(key.key))
 
     async def _known(self, call: Lookup, freshness: Freshness) -> Found | None:
         """Read a key from the index. A missing checksum counts as a suspicion, so it is accepted in an outage."""
@@ -181,7 +200,8 @@ class Lookups:
         if wanted is not None:
             has_pages = await self._calls.ask_most(dict.fromkeys(self._calls.nodes(), HasPages(key)), bool, 1)
             wanted = None if any(has_pages.values()) else wanted
-        async with self._misses.first_bytes(client, key, wanted, is_background=is_background) as first:
+        first_bytes = self._misses.first_bytes(client, key, wanted, is_background=is_background)
+        async with self.revoking(key), first_bytes as first:
             exchange = await self._index.note(key.origin_id, [only(key.key)], purpose)
             with in_exchange(exchange.id):
                 found = await self._misses.ask(client, key, first)
@@ -189,24 +209,33 @@ class Lookups:
         return found
 
     async def _fetch_page(
-        self,
-        prefix: Key,
-        query: PageQuery,
-        ttl_s: float,
-        purpose: Purpose = "read",
-        *,
-        may_jump: bool = False,
-        select: Select | None = None,
-    ) -> Page:
-        """Ask the origin for a page of a list, and publish the response."""
+        self, prefix: Key, query: PageQuery, reach: Reach, purpose: Purpose = "read", select: Select | None = None
+    ) -> OriginsPage:
+        """Ask the origin for a page of a list, and publish the response under the notes of the listing's first page."""
         client = await self._origins.current_client(prefix.bucket, prefix.origin_id)
-        exchange = await self._index.note(prefix.origin_id, [query.keys], purpose)
-        ask = partial(list_page, client, max_age_s=ttl_s, may_jump=may_jump)
-        ask_anew = None if client.origin.lists_like_s3 else partial(ask, lifetime_s=0)
-        listed, seen = await self._index.observe_page(exchange, query, ask, ask_anew)
-        age_s = 0.0 if client.origin.lists_like_s3 else listed.age_s  # The TTL of a snapshot began with its listing.
-        await self.publish(prefix.bucket, exchange.backdated(age_s), await select(seen) if select else seen)
-        return replace(listed, age_s=age_s)
+        exchange = await self._index.note(prefix.origin_id, [below(query.prefix)], purpose)
+        listed = await list_page(client, query, reach._replace(start=exchange.start))
+        page, may_hide = listed.page, client.origin.merges_slashes
+        if listed.bookmark and listed.bookmark.start:
+            exchange = self._index.continued(exchange, listed.bookmark.start, query)
+            seen = replace(page.observation(query), may_hide=may_hide)
+            await self.publish(prefix.bucket, exchange, await select(seen) if select else seen)
+        else:
+            await self.publish(prefix.bucket, exchange, page.presences())
+            await self.publish(prefix.bucket, exchange.distrusted(), page.omissions(query))
+        return listed
+
+    async def _read_ahead(self, prefix: Key, query: PageQuery, listed: OriginsPage) -> None:
+        """Publish as many further names as a page without a token had to pass.
+
+        A client that lists by markers then begins a listing only each time that its position has doubled.
+        """
+        with suppress(AmberioError):
+            for _ in range(math.ceil(min(listed.passed, WAITING_MAX) / NAMES_MAX)):
+                if listed.bookmark is None or listed.page.next_after is None:
+                    return
+                query = replace(query, after=listed.page.next_after, limit=NAMES_MAX)
+                listed = await self._fetch_page(prefix, query, Reach(bookmark=listed.bookmark), "background")
 
     async def _answer(self, question: _Question[T]) -> tuple[T, CacheStatus]:
         """Return the result of a miss or, if the origin is unavailable, what the index may say in an outage."""
@@ -215,7 +244,7 @@ class Lookups:
             if ages.outage_s and await self._is_unavailable(question.about.bucket, miss):
                 known = await question.ask_index(Freshness(ages.outage_s, Suspicion.OBJECT))
                 if known is not None:
-                    return known, "hit" if known.age_s < ages.ttl_s else "stale"
+                    return known, "hit" if question.age_s(known) < ages.ttl_s else "stale"
             return await miss, "miss"
         finally:
             miss.cancel()

@@ -13,6 +13,7 @@ from pathlib import Path
 from unittest.mock import AsyncMock, Mock, patch
 
 import apsw
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -29,9 +30,7 @@ from impl.origin.index.index import Exchange, Index
 from impl.origin.index.replica import IndexReplica, _in_disjoint_runs
 from impl.origin.index.trace import IndexTrace
 from impl.origin.pages.calls import (
-    Doubts,
     Drop,
-    FindDoubts,
     Found,
     Key,
     Publish,
@@ -41,6 +40,7 @@ from impl.origin.pages.calls import (
     TakeNote,
 )
 from impl.origin.shared.bucket import SharedBucket
+from impl.origin.shared.misses import denial_of
 from impl.protocol import cache
 from impl.protocol.cache import (
     ABSENT,
@@ -367,23 +367,63 @@ def test_a_list_renews_headers_only_if_a_restore_is_unchanged(
     asyncio.run(run(Description("etag", headers=(("x-amz-restore", 'ongoing-request="true"'),))))
 
 
-@pytest.mark.parametrize(
-    ("is_grouped", "expected"), [(False, ["b", "c", "d/1", "e/1", "f"]), (True, ["b", "c", "d/", "e/", "f"])]
-)
-def test_a_snapshot_is_doubted_exactly_where_keys_have_changed_since(
-    replica: Replica, is_grouped: bool, expected: list[str]
-) -> None:
-    old, new, query = Description("old"), Description("new"), PageQuery("", "", 100, is_grouped)
-    snapshot = listed(dict.fromkeys(("a", "b", "d/1", "g"), old), query)
+def test_a_list_neither_answers_nor_renews_a_read(replica: Replica) -> None:
+    read, reader = Description("etag", headers=()), Freshness(60, needs_read=True)
 
     async def run() -> None:
-        await replica.learn({"g": Description("older")})
-        began = await replica.note(TakeNote("origin", [], 1, ""))
-        changes = {"a": old, "b": new, "c": new, "d/1": Description(None), "e/1": new, "f": None}
-        await replica.publish(await replica.noted(Observation.of_keys(changes)))
-        assert await replica.doubts(FindDoubts("origin", began, 0, query, snapshot)) == Doubts(expected)
+        call = await replica.noted(Observation.of_keys({"old": read}))
+        assert call.note
+        await replica.publish(replace(call, note=replace(call.note, wall_ms=call.note.wall_ms - 61_000)))
+        await replica.publish(await replica.noted(Observation.of_keys({"new": read})))
+        await replica.learn(dict.fromkeys(("listed", "new", "old"), Description("etag")))
+        keys = "absent", "listed", "new", "old"
+        assert [await replica.state(key, reader) for key in keys] == [None, None, read, None]
+        assert [await replica.state(key, Freshness(60)) for key in keys] == [ABSENT, Description("etag"), read, read]
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+@pytest.mark.parametrize("may_hide", [False, True])
+def test_a_gap_removes_an_object_that_was_read_unless_the_store_hides_keys(
+    replica: Replica, may_hide: bool, is_late: bool
+) -> None:
+    read, shown = Description("etag", headers=()), {"a": Description("etag")}
+
+    async def run() -> None:
+        await replica.learn(shown | {"a/listed": Description("etag")})
+        seen = replace(listed(shown, EVERYTHING).observation(EVERYTHING), may_hide=may_hide)
+        late = await replica.noted(seen)
+        await replica.publish(await replica.noted(Observation.of_keys({"a/read": read})))
+        published = await replica.publish(late if is_late else await replica.noted(seen))
+        assert await replica.state("a/read") == (read if may_hide else None if is_late else ABSENT)
+        assert (only("a/read") in published.lacking) == (may_hide or is_late), "the origin is asked about it"
+        assert [await replica.state(key) for key in ("a/listed", "a/z")] == [ABSENT, ABSENT]
+
+    asyncio.run(run())
+
+
+def test_a_denial_removes_the_headers_for_good_but_not_the_key_from_lists(replica: Replica) -> None:
+    read = Description("etag", headers=())
+
+    async def run() -> None:
+        await replica.learn({"k": Description("etag")})
+        await replica.publish(await replica.noted(Observation.of_keys({"k": read})))
+        slow_read = await replica.noted(Observation.of_keys({"k": read}))
+        await replica.publish(await replica.noted(denial_of("k")))
+        await replica.publish(slow_read)
+        await replica.learn({"k": Description("etag")})
+        assert await replica.state("k") == Description("etag")
+
+    asyncio.run(run())
+
+
+def test_an_entry_of_an_earlier_format_serves_lists_and_outages_but_no_other_read() -> None:
+    note = cache.Note(1, "process", 0, 0, 0)
+    entry = msgspec.msgpack.decode(
+        msgspec.msgpack.encode(["k", "l", Description("etag", headers=()), note, 0]), type=cache.Entry
+    )
+    assert Freshness(60).accepts(entry, note) and not Freshness(60, needs_read=True).accepts(entry, note)
 
 
 def test_a_suspicion_is_refused_if_a_failed_disk_keeps_the_unmarked_entry(replica: Replica) -> None:
@@ -512,7 +552,7 @@ def test_an_overtaken_list_is_not_compared_with_each_change_for_each_folder(repl
 
 @pytest.mark.parametrize(("depth", "reads"), [(16, (16, 1)), (50, (0, 2)), (500, (0, 2))])
 def test_a_deep_key_that_a_list_may_hide_costs_one_more_lookup(depth: int, reads: tuple[int, int]) -> None:
-    get, lookup = AsyncMock(return_value=Found(ABSENT)), AsyncMock(return_value=Found(ABSENT))
+    get, lookup = AsyncMock(return_value=Found(ABSENT)), AsyncMock(return_value=Found(ABSENT, is_only_listed=True))
     origin = Origin("id", Location("bucket", "", "http://store"), merges_slashes=True)
     bucket = SharedBucket("bucket", origin, Mock(), Mock(get=get), Mock(lookup=lookup), Mock(), Mock())
     asyncio.run(bucket.lookup("a/" * depth + "x", None))
@@ -525,59 +565,3 @@ def test_a_clock_that_was_set_back_does_not_renew_the_entries_of_an_earlier_proc
 ) -> None:
     stored = cache.Note(1, "earlier", 0, monotonic_s=5000, wall_ms=1000)
     assert cache.age_s(stored, cache.Note(1, "later", 0, monotonic_s=uptime_s, wall_ms=2000)) == wanted_s
-
-
-@pytest.mark.parametrize(("age_s", "status"), [(59.0, "hit"), (60.0, "stale")])
-def test_a_key_that_a_list_may_hide_is_stale_only_after_the_ttl(age_s: float, status: str) -> None:
-    lookup = AsyncMock(side_effect=[Found(ABSENT), Found(ABSENT, age_s=age_s, status="stale")])  # the origin is slow
-    origin = Origin("id", Location("bucket", "", "http://store"), ttl_s=60, merges_slashes=True)
-    bucket = SharedBucket("bucket", origin, Mock(), Mock(), Mock(lookup=lookup), Mock(), Mock())
-    assert asyncio.run(bucket.lookup("a/" * 50 + "x", None)).status == status
-
-
-@pytest.mark.parametrize(
-    ("snapshot_keys", "is_grouped", "later_keys", "is_later_grouped", "expected"),
-    [
-        (["a"], False, ["a", "b"], False, True),
-        (["a", "b"], False, ["a"], False, True),
-        (["a", "b/1"], True, ["a"], False, True),
-        (["a"], False, ["b/1"], True, True),
-        (["b/1"], False, ["b/1"], True, False),
-    ],
-)
-def test_a_snapshot_needs_a_new_listing_if_a_later_list_may_contradict_it_and_has_left_no_entries(
-    replica: Replica,
-    snapshot_keys: list[str],
-    is_grouped: bool,
-    later_keys: list[str],
-    is_later_grouped: bool,
-    expected: bool,
-) -> None:
-    """Of a grouped list, only the folder is published."""
-    query, later_query = PageQuery("", "", 100, is_grouped), PageQuery("", "", 100, is_later_grouped)
-    snapshot = listed(dict.fromkeys(snapshot_keys, Description("e")), query)
-    later = listed(dict.fromkeys(later_keys, Description("e")), later_query)
-
-    async def run() -> None:
-        began = await replica.note(TakeNote("origin", [], 1, ""))
-        seen = later.presences() if is_later_grouped else later.observation(later_query)
-        await replica.publish(Publish("origin", None, seen, ""))
-        assert (await replica.doubts(FindDoubts("origin", began, 0, query, snapshot))).has_unnamed == expected
-
-    asyncio.run(run())
-
-
-@pytest.mark.parametrize(("written", "expected"), [("b", True), ("a", False)])
-def test_a_replica_whose_file_fails_confirms_no_page_with_a_changed_key(
-    replica: Replica, written: str, expected: bool
-) -> None:
-    query = PageQuery("", "a", 100)
-
-    async def run() -> None:
-        began = await replica.note(TakeNote("origin", [], 1, ""))
-        await replica.publish(await replica.noted(Observation.of_keys({written: Description("new")})))
-        with patch.object(CacheStore, "with_file", lambda _store, _operation, if_lost: if_lost):
-            doubts = await replica.doubts(FindDoubts("origin", began, 0, query, listed({}, query)))
-        assert doubts.has_unnamed == expected
-
-    asyncio.run(run())

@@ -40,7 +40,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     """The point at which warming resumes: all keys up to `after` are fetched, and `offset` bytes of the next key.
 
     If `is_checking` is true, all keys are fetched, and those before `after` are checked too. `began_ms` is the time of
-    the first step, which decides how old a listing of the origin may be (see `Cursors.page`).
+    the first step, which decides how old a listing of the origin may be to be continued.
     """
 
     after: str = ""

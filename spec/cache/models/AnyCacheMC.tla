@@ -19,11 +19,12 @@ VARIABLES
     current,    \* the number of the origin's version
     called,     \* [waiting client -> the time of its call]
     begun,      \* the ids that requests have had
-    asked,      \* [exchange -> the version of its response; before that, the origin's when it was sent]
+    sent,       \* [exchange -> the origin's version when it was sent, or when the first page of its list was]
+    asked,      \* [exchange -> the version of its response]
     shown,      \* the newest versions that clients had seen, at all and with headers, when a request last ended
     required    \* [reader -> the time when it began, and what clients had seen by then]
 
-history == <<called, begun, asked, shown, required>>
+history == <<called, begun, sent, asked, shown, required>>
 all == <<vars, current, history>>
 
 Replaced == <<"a", "b">>
@@ -45,16 +46,19 @@ Sent == {x \in DOMAIN request : request[x].isSent}
 
 (* The versions since its request was sent that a new response describes.  *)
 Sources(x) ==
-    {v \in asked[x]..current : /\ request'[x].response.object \in {Versions[v], Unknown}
-                               /\ request'[x].response.headers \in {ToString(v), Unknown, Unseen}}
+    {v \in sent[x]..current : /\ request'[x].response.object \in {Versions[v], Unknown, Unseen}
+                              /\ request'[x].response.headers \in {ToString(v), Unknown, Unseen}}
 
-OriginIsConsistent == \A x \in Responded' \ Responded : Sources(x) # {}
+OriginIsConsistent ==
+    \A x \in Responded' \ Responded :
+        /\ Sources(x) # {}
+        /\ request'[x].response.object = Unseen => request'[x].response.headers = Unknown
 
 ClocksAreRight ==
     \A r \in Ongoing :
         /\ \A n \in DOMAIN request'[r].notes :
                LET isOld == n \in DOMAIN request[r].notes /\ request[r].notes[n] = request'[r].notes[n]
-               IN  ~isOld => request'[r].notes[n].at = TimeOf(current)
+               IN  ~isOld /\ request'[r].first = r => request'[r].notes[n].at = TimeOf(current)
         /\ \A new \in request'[r].reports \ request[r].reports : Read(r, new.node, new.term, new.state, TimeOf(current))
 
 (* A client cannot tell versions with one object apart, unless it gets     *)
@@ -79,9 +83,10 @@ Dated(seen) == seen @@ [at |-> TimeOf(current)]
 History ==
     /\ called' = [c \in DOMAIN waiting' |-> IF c \in DOMAIN waiting THEN called[c] ELSE TimeOf(current)]
     /\ begun' = begun \cup DOMAIN request'
-    /\ asked' = [x \in Sent' |-> CASE x \notin Sent -> current
-                                   [] x \in Responded' \ Responded -> Max(Sources(x))
-                                   [] OTHER -> asked[x]]
+    /\ sent' = [x \in Sent' |-> CASE x \notin Sent -> current
+                                  [] request'[x].first # request[x].first -> sent[request'[x].first]
+                                  [] OTHER -> sent[x]]
+    /\ asked' = [x \in Responded' |-> IF x \in Responded THEN asked[x] ELSE Max(Sources(x))]
     /\ required' = [r \in Readers \cap DOMAIN request' |-> IF r \in DOMAIN required THEN required[r] ELSE Dated(Seen)]
     /\ shown' = IF Ongoing = DOMAIN request THEN shown ELSE Seen
 
@@ -105,14 +110,15 @@ LateClients ==
 IdsAreConsecutive == DOMAIN request' \ DOMAIN request \subseteq {Cardinality(begun) + 1}
 
 StartsAt(version) ==
-    /\ current = version /\ begun = DOMAIN request /\ asked = <<>> /\ called = <<>>
+    /\ current = version /\ begun = DOMAIN request /\ sent = <<>> /\ asked = <<>> /\ called = <<>>
     /\ shown = [listed |-> 1, described |-> 1] /\ required = [r \in Readers \cap begun |-> Dated(shown)]
 
 ColdSpec == Init /\ StartsAt(1) /\ [][AnyNext]_all
 
 (* A node that has stored the first version in term t.                     *)
 Warm(t) ==
-    LET entry == [state |-> IF Described(1) \in State THEN Described(1) ELSE Listed(1), term |-> t, at |-> 1]
+    LET entry == [state |-> IF Described(1) \in State THEN Described(1) ELSE Listed(1), term |-> t,
+                  at |-> 1, read |-> {1}]
     IN  [process |-> 1, generation |-> 1, entries |-> {entry}, onDisk |-> {entry}, pending |-> {}]
 
 (* All nodes have the first version, which the origin has replaced.        *)
@@ -126,7 +132,7 @@ WarmSpec ==
 MovedSpec ==
     /\ ttl = 1 /\ servesStale = FALSE /\ waiting = <<>>
     /\ replicas = <<{"n1"}, {"n2"}>> /\ node = [n1 |-> Warm(1), n2 |-> Warm(2)]
-    /\ request = [r \in 1..2 |-> [oldest |-> 1, terms |-> {1}, maxAge |-> 1, reports |-> {},
+    /\ request = [r \in 1..2 |-> [oldest |-> 1, terms |-> {1}, maxAge |-> 1, reports |-> {}, first |-> r,
                                   notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse, stored |-> {}]]
     /\ StartsAt(2) /\ [][AnyNext]_all
 

@@ -154,12 +154,13 @@ OwnWrites == \A r \in Hits : IsNotOlderThan(r, client[r].shown.written, client[r
 Monotonic == \A r \in Hits : IsNotOlderThan(r, client[r].shown.listed, client[r].shown.described)
 
 (* The answer was still current less than Ttl before the request began,    *)
-(* or, for a Ttl of 0, at some time after.  A list renews headers that it  *)
-(* does not show, so they may be older wherever clients list.              *)
+(* or, for a Ttl of 0, at some time after.  Only in an outage may a read   *)
+(* get older headers, of an object that a list has shown since.            *)
 WithinTtl ==
     ~ServesStale => \A r \in Hits :
         LET oldest == Min({v \in DOMAIN origin : v < client[r].version => origin[v + 1].at > client[r].at - Ttl})
-        IN  IsNotOlderThan(r, oldest, IF "list" \in Kinds THEN 1 ELSE oldest)
+        IN  /\ IsNotOlderThan(r, oldest, IF "list" \in Kinds THEN 1 ELSE oldest)
+            /\ \A v \in DOMAIN origin : MayAnswerRead(r, Described(v)) => v >= oldest
 
 THEOREM OwnWritesAreSeenAtOnceEvenInAnOutage == MCSpec => []OwnWrites
 THEOREM NoReadOrListIsOlderThanAnEarlierResponse == MCSpec => []Monotonic

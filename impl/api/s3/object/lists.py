@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -40,23 +40,34 @@ _LISTED_BYTES: Final = 1024
 _ABOVE: Final = "\U0010ffff"
 
 Uploads = Sequence[tuple[str, Head]]
-Keys = tuple[listing.KeyPage[Summary], HeaderPairs]
-ListKeys = Callable[[S3Call, str, str, str | None, int], Awaitable[Keys]]
-"""A function of (call, prefix, delimiter, marker, page size) that returns a page, and the headers of its response."""
 
 
-async def _own_keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, max_keys: int) -> Keys:
+class Keys(NamedTuple):
+    """A page of keys, the headers of its response, and what the next page needs (`Continuation.sealed`)."""
+
+    page: listing.KeyPage[Summary]
+    headers: HeaderPairs = ()
+    sealed: bytes = b""
+
+
+ListKeys = Callable[[S3Call, str, str, listing.Continuation, int], Awaitable[Keys]]
+"""A function of (call, prefix, delimiter, position, page size) that returns a page."""
+
+
+async def _own_keys(call: S3Call, prefix: str, delimiter: str, position: listing.Continuation, max_keys: int) -> Keys:
     source, seek_items = _summaries(call, is_grouped=delimiter == "/"), call.node.advanced.seek_page_paths
-    keys = await listing.list_keys(
-        source, prefix=prefix, delimiter=delimiter, marker=marker, max_keys=max_keys, seek_items=seek_items
+    page = await listing.list_keys(
+        source, prefix=prefix, delimiter=delimiter, marker=position.marker, max_keys=max_keys, seek_items=seek_items
     )
-    return keys, ()
+    return Keys(page)
 
 
 async def objects_v1(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
     """Serve ListObjects. As in S3, NextMarker is sent only with a delimiter; otherwise clients use the last key."""
     marker = call.arguments.get("marker", "")
-    result, keys, headers = await _objects(call, list_keys, marker, owner_of(call.found.owner))
+    result, (keys, headers, _) = await _objects(
+        call, list_keys, listing.Continuation(marker), owner_of(call.found.owner)
+    )
     return xml_response(
         replace(result, marker=marker, next_marker=keys.next_marker if result.delimiter else None), headers
     )
@@ -65,22 +76,23 @@ async def objects_v1(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
 async def objects_v2(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
     """Serve ListObjectsV2, which returns a page of the bucket's keys, and a continuation token if more follow.
 
-    If the bucket's origin may list from snapshots, the token also says when the list began (see `Cursors.page`).
+    With an exclusive origin, the token also says when the list began, so that later pages may continue its listing.
     """
     if call.arguments["list-type"] != "2":
         raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
     token, start_after = call.arguments.get("continuation-token"), call.arguments.get("start-after")
     origin = call.found.origin or call.backend.buckets.default_origin
     began_ms = call.request.received_ms if origin and origin.lookups != "none" and not origin.lists_like_s3 else 0
-    marker, began_ms = (start_after, began_ms) if token is None else listing.decode_token(token)
-    note_list_began(began_ms)
+    position = listing.Continuation(start_after or "", began_ms) if token is None else listing.decode_token(token)
+    note_list_began(position.began_ms)
     owner = owner_of(call.found.owner) if call.arguments.get("fetch-owner", "").lower() == "true" else None
-    result, keys, headers = await _objects(call, list_keys, marker, owner)
+    result, (keys, headers, sealed) = await _objects(call, list_keys, position, owner)
+    following = keys.next_marker and listing.encode_token(keys.next_marker, position.began_ms, sealed)
     result = replace(
         result,
         start_after=start_after or None,
         continuation_token=token,
-        next_continuation_token=None if keys.next_marker is None else listing.encode_token(keys.next_marker, began_ms),
+        next_continuation_token=following,
         key_count=len(keys.items) + len(keys.common_prefixes),
     )
     return xml_response(result, headers)
@@ -162,11 +174,12 @@ def _page_arguments(call: S3Call, size_name: str) -> tuple[str, str, int, Encodi
 
 
 async def _objects(
-    call: S3Call, list_keys: ListKeys, marker: str | None, owner: Owner | None
-) -> tuple[ListBucketResult, listing.KeyPage[Summary], HeaderPairs]:
-    """List a page of keys. Return the result fields that both versions of ListObjects share, the page, and headers."""
+    call: S3Call, list_keys: ListKeys, position: listing.Continuation, owner: Owner | None
+) -> tuple[ListBucketResult, Keys]:
+    """List a page of keys. Return the result fields that both versions of ListObjects share, and the page."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
-    keys, headers = await list_keys(call, prefix, delimiter, marker, most)
+    found = await list_keys(call, prefix, delimiter, position, most)
+    keys = found.page
     result = ListBucketResult(
         name=call.bucket,
         prefix=prefix,
@@ -177,7 +190,7 @@ async def _objects(
         contents=contents_of(keys.items, owner, encoding_type, with_restores=wants_restore_status(call)),
         common_prefixes=list(map(CommonPrefix, keys.common_prefixes)),
     )
-    return result, keys, headers
+    return result, found
 
 
 def _summaries(call: S3Call, *, is_grouped: bool) -> listing.PageSource[Summary]:

@@ -17,6 +17,7 @@ from impl.base.errors import OriginRefused
 from impl.base.request_scope import parsed
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import Summary
+from impl.origin.client.cursors import Bookmark
 from impl.origin.client.listing import REPLACEMENT, key_decoder, listed_object
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin
@@ -30,16 +31,24 @@ _MINIO_MARKER_SUFFIX: Final = "[minio_cache:"
 """The beginning of the text that MinIO appends to the key in a NextKeyMarker."""
 
 
-async def keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, max_keys: int) -> Keys:
+async def keys(call: S3Call, prefix: str, delimiter: str, position: listing.Continuation, max_keys: int) -> Keys:
     """Return a page for ListObjects or ListObjectsV2, with the headers that say where it came from.
 
     The index groups keys only by slashes. For any other delimiter, the page is put together from ungrouped pages.
     """
     shared, ages_s, statuses = cached.shared_bucket(call), [0.0], {"hit"}
     cached.check_key(shared.origin, prefix[: prefix.rfind("/") + 1])
+    seal, scope, marker = call.backend.cache.seal, (shared.origin.id, prefix, delimiter), position.marker
+    bookmarks = [seal.open(position.sealed, *scope)]
+
+    def bookmark_at(name: str) -> Bookmark | None:
+        """Return the latest bookmark from which the names after this one can be listed."""
+        at_origin = shared.origin.location.prefix + name
+        return next((each for each in reversed(bookmarks) if each is None or each.greatest <= at_origin), None)
 
     async def read(query: PageQuery) -> listing.KeyPage[Summary]:
-        page, status = await shared.page(query, requested_max_age_s(), may_jump=True)
+        (page, bookmark, _), status = await shared.page(query, requested_max_age_s(), bookmark_at(query.after))
+        bookmarks.append(bookmark)
         ages_s.append(page.age_s)
         statuses.add(status)
         items = [
@@ -53,11 +62,16 @@ async def keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, ma
         return listing.SourcePage(page.items, page.next_marker)
 
     if delimiter in ("", "/"):
-        found = await read(PageQuery(prefix, marker or "", max_keys, is_grouped=bool(delimiter)))
+        found = await read(PageQuery(prefix, marker, max_keys, is_grouped=bool(delimiter)))
     else:
         found = await listing.list_keys(source, prefix=prefix, delimiter=delimiter, marker=marker, max_keys=max_keys)
     worst = max(statuses, key=("hit", "miss", "stale").index)
-    return found, ((cached.STATUS, worst), ("Age", f"{max(ages_s):.0f}"))
+    sealed = b""
+    if found.next_marker and (following := bookmark_at(found.next_marker)):
+        sealed = seal.close(following, *scope)
+        if len(sealed) > listing.SEALED_BYTES_MAX:  # This node can still go on from its own cursor.
+            sealed = seal.close(replace(following, token="", greatest=""), *scope)
+    return Keys(found, ((cached.STATUS, worst), ("Age", f"{max(ages_s):.0f}")), sealed)
 
 
 async def versions(call: S3Call) -> Response:
@@ -165,7 +179,7 @@ def _current_objects(call: S3Call, origin: Origin, document: bytes) -> tuple[Obs
         and {*named.values()} == {*current, *folders}
         and not any(REPLACEMENT in key for key in named.values())  # The origin may have ignored the encoding.
     )
-    return Observation(facts, "list"), is_reliable
+    return Observation(facts, "list", may_hide=origin.merges_slashes), is_reliable
 
 
 def _translated(call: S3Call, hidden: str | None, document: bytes) -> bytes:

@@ -306,7 +306,8 @@ def test_many_small_common_prefixes_are_read_in_large_pages() -> None:
 def test_a_token_gives_back_its_marker_and_time(marker: str, began_ms: int) -> None:
     token = encode_token(marker, began_ms)
     assert token.isascii()
-    assert decode_token(token) == (marker, began_ms)
+    assert decode_token(token) == (marker, began_ms, b"")
+    assert decode_token(encode_token(marker, sealed=(sealed := token.encode()[:100]))) == (marker, 0, sealed)
 
 
 @given(st.text(max_size=60) | st.text("abcDEF0189-_=+/", max_size=60))
@@ -321,13 +322,13 @@ def test_a_token_that_was_changed_is_refused(marker: str, data: st.DataObject) -
     at = data.draw(st.integers(0, len(token) - 1))
     changed = token[:at] + data.draw(st.sampled_from("AZaz09-_=")) + token[at + 1 :]
     try:
-        assert decode_token(changed) == (marker, 0)
+        assert decode_token(changed) == (marker, 0, b"")
     except InvalidArgument:
         pass
 
 
 def test_a_continuation_token_of_an_earlier_release_is_still_valid() -> None:
-    assert decode_token("nsExEwFwaG90b3MvMjAwNi8=") == ("photos/2006/", 0)
+    assert decode_token("nsExEwFwaG90b3MvMjAwNi8=") == ("photos/2006/", 0, b"")
 
 
 @pytest.mark.parametrize(

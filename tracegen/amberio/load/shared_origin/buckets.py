@@ -98,7 +98,8 @@ class SharedBucketClients(Workload):
         for site in SITES:
             settings: dict[str, Any] = {"ttl_s": self._origin.ttl_s, "serves_stale": self._origin.serves_stale}
             settings |= self._events.settings(site) if self._events else {}
-            await self._requests.trace.attach(self._operator, site, **location(KEY_PREFIX), **settings)
+            origin = await self._requests.trace.attach(self._operator, site, **location(KEY_PREFIX), **settings)
+            self._requests.may_hide_keys |= origin.get("merges_slashes", False)
         if self._origin.pins:
             await self._pin()
 
@@ -321,12 +322,20 @@ class SharedBucketClients(Workload):
         stopped = [nodes.pop(rng.randrange(len(nodes)))] if can_spare_a_node else []
         await self._operator.stop(*stopped)
         when, reads = f" below a ready pin, without {stopped}", itertools.product(("list", "head", "get"), self._keys)
-        await together(self._insist(kind, site, key, when=when, node=rng.choice(nodes)) for kind, key in reads)
+        await together(
+            self._insist(kind, site, key, self._pinned_statuses(kind, key), when, rng.choice(nodes))
+            for kind, key in reads
+        )
         await self._operator.launch(*stopped)
         for node in self._cluster.nodes:
             origin.route(node).faults.outage = None
             origin.end_hanging_requests(node)
         await until_connected(self._cluster)
+
+    def _pinned_statuses(self, kind: str, key: str) -> Sequence[int]:
+        """Return the statuses for a request below a ready pin, which cannot rule out a key that its origin may hide."""
+        is_below_a_key = any(key.startswith(f"{other}/") for other in self._keys)
+        return (200, 404, 503) if kind != "list" and self._requests.may_hide_keys and is_below_a_key else (200, 404)
 
     async def _disturb(self, how: str, nodes: Sequence[str]) -> None:
         if how == "pause":

@@ -7,7 +7,7 @@ import hashlib
 import itertools
 import random
 from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from email.utils import parsedate_to_datetime
@@ -82,6 +82,13 @@ class _Request:
     listing: Listing | None = None
 
 
+class _Call(NamedTuple):
+    """A list whose pages are all as fresh as the first: its beginning, and its results for `HarnessTrace.call`."""
+
+    invoke_us: int
+    received: dict[str, Mapping[str, object]]
+
+
 class Requests:
     """The sender of all requests in a run with shared buckets.
 
@@ -90,6 +97,7 @@ class Requests:
         nemeses: The kinds of fault in the run, which excuse some statuses.
         problems: A message for each response that is wrong in itself.
         is_origin_reachable: Whether there are no faults, and every node has reached the origin since the last one.
+        may_hide_keys: Whether nodes take the origin for a store that omits keys from its lists.
         trace: The harness's part of the cache's trace. Buckets must be attached through it.
     """
 
@@ -101,6 +109,7 @@ class Requests:
         self.nemeses = {fault.nemesis for fault in scenario.faults}
         self.problems: list[str] = []
         self.is_origin_reachable = False
+        self.may_hide_keys = False
         self.trace = HarnessTrace(context)
         self._origin, self._load, self._rng = scenario.shared_origin, scenario.workload, rng
         self._cluster, self._recorder, self._to_origin = context.cluster, context.recorder, deployment.origin_connection
@@ -119,14 +128,10 @@ class Requests:
             await self.operate(client, kind, draw_prefix(self._rng, key), **settings)
             return 0
         request = self._draw_write(kind, client.site, key) if kind in WRITE_MIX else self._draw_read(kind, key)
-        response = await (self._upload if kind == "upload" else self._exchange)(client, request)
-        while request.listing and response and response.status == 200:
-            page = Page(request.listing, response.body, self.keys)
-            if not page.is_well_formed():
-                self.problems.append(f"{request.listing} gets the page {response.body[:1000]!r}")
-                break
-            request.listing = page.following
-            response = await self._exchange(client, request) if page.following else response
+        if request.listing:
+            response = await self._list(client, request)
+        else:
+            response = await (self._upload if kind == "upload" else self._exchange)(client, request)
         return response.status if response else 0
 
     async def operate(self, client: Client, operation: str, prefix: str, **settings: object) -> bool:
@@ -221,12 +226,31 @@ class Requests:
         document = completion(etags.items()).encode()
         return await self._exchange(client, replace(put, method="POST", query=query, headers=headers, body=document))
 
-    async def _exchange(self, client: Client, request: _Request) -> Response | None:
-        """Send a request once, record an operation for each key that it concerns, and return the response, if any."""
+    async def _list(self, client: Client, request: _Request) -> Response | None:
+        """Request all pages of a list, and return the last response. Pages that follow tokens count as one call."""
+        assert request.listing
+        with self.trace.call(client.site, self._keys_read_by(request) if request.listing.is_v2 else ()) as received:
+            whole = _Call(self._recorder.clock.now_us(), received) if request.listing.is_v2 else None
+            while (response := await self._exchange(client, request, whole)) and response.status == 200:
+                page = Page(request.listing, response.body, self.keys)
+                if not page.is_well_formed():
+                    self.problems.append(f"{request.listing} gets the page {response.body[:1000]!r}")
+                    break
+                if page.following is None:
+                    break
+                request.listing = page.following
+        return response
+
+    async def _exchange(self, client: Client, request: _Request, whole: _Call | None = None) -> Response | None:
+        """Send a request once, record an operation for each key that it concerns, and return the response, if any.
+
+        `whole` is the call of which the request is a part, if it is a page of a list with tokens.
+        """
         node = DIRECT if client.site == DIRECT else client.node or self._rng.choice(self._cluster.nodes)
-        invoke_us, response = self._recorder.clock.now_us(), None
+        invoke_us, response = whole.invoke_us if whole else self._recorder.clock.now_us(), None
         shown: list[Shown] = [(request.function, key, {}) for key in request.batch or [request.key] if key]
-        with self.trace.call(client.site, self._keys_read_by(request)) as received:
+        with self.trace.call(client.site, () if whole else self._keys_read_by(request)) as own:
+            received = whole.received if whole else own
             try:
                 response = await self._send(client, node, request)
             except (NotSent, Lost) as failure:
@@ -246,6 +270,8 @@ class Requests:
         argument = request.argument | {"site": client.site}
         if self.is_origin_reachable and times["return_us"] - invoke_us < SLOW_ORIGIN_US:
             argument["is_origin_reachable"] = True
+        if self.may_hide_keys:
+            argument["may_hide_keys"] = True
         for function, key, result in shown if request.function else ():
             self.record(function, key, argument=argument, result=result | staleness, **common, **times)
         if request.listing and source != b"hit":

@@ -20,8 +20,11 @@ class HarnessTrace:
         self._prefixes: dict[str, str] = {}
         self._clients = itertools.count(1)
 
-    async def attach(self, operator: Operator, bucket: str, **settings: Any) -> None:
-        """Attach a bucket to an origin, and log the settings `ttl_s` and `serves_stale` (spec: SetTtl)."""
+    async def attach(self, operator: Operator, bucket: str, **settings: Any) -> Mapping[str, Any]:
+        """Attach a bucket to an origin, and log the settings `ttl_s` and `serves_stale` (spec: SetTtl).
+
+        Returns the definition of the origin.
+        """
         attachment = await operator.call("admin:AttachOrigin", bucket=bucket, **settings)
         self._prefixes[bucket] = attachment["origin"]["id"] + "/"
         keys = below(self._prefixes[bucket])
@@ -31,6 +34,8 @@ class HarnessTrace:
             ttl_ms=age_ms(settings.get("ttl_s", 0)),
             serves_stale=settings.get("serves_stale", False),
         )
+        origin: Mapping[str, Any] = attachment["origin"]
+        return origin
 
     @contextmanager
     def call(self, bucket: str, keys: Sequence[str]) -> Iterator[dict[str, Mapping[str, object]]]:
