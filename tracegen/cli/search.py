@@ -141,7 +141,8 @@ def search_command(
 
     To gate merges, give --seed and --max-runs. --minutes is for nightly jobs. Ctrl-C keeps the findings so far.
 
-    Without --system, Amberio is searched in its simulator, and each finding becomes a small pytest module.
+    Without --system, Amberio is searched in its simulator, and each finding becomes a small pytest module. The
+    search keeps that module only if pytest fails on it with the same finding.
 
     Example: tracegen search --system pysyncobj --minutes 10
              tracegen search --system mine --seed 1 --max-runs 20 --known mine/known.toml

@@ -28,7 +28,7 @@ from tracegen.runner.backends import check_backend, check_presets, default_backe
 from tracegen.runner.scenario_file import relative_to, to_toml
 from tracegen.search.scenario_run import ScenarioRun, plugin_digest
 from tracegen.search.shrink import rerunning
-from tracegen.search.strategy import Outcome, SearchSpace, Strategy
+from tracegen.search.strategy import Outcome, SearchSpace, ShrunkTest, Strategy
 from tracegen.search.workers import Job
 from tracegen.systems.loading import default_scenario, load, load_scenario
 
@@ -125,7 +125,7 @@ class DrawnScenarios(Strategy):
         file.write_text(to_toml(replace(scenario, description=f"A search found: {identity}")), encoding="utf-8")
         return file
 
-    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[str]:
+    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[ShrunkTest]:
         return Job(str(identity), partial(_shrink, self._runs[run.name], identity, test))
 
     def shrink_command(self, run: Path, identity: Identity) -> str:
@@ -173,11 +173,11 @@ def can_share_a_run(kinds: Sequence[str]) -> bool:
     return not {Capability.PACKET_FILTER, Capability.PROXIES} <= {declaration(kind).needs for kind in kinds}
 
 
-def _shrink(run: ScenarioRun, identity: Identity, test: Path, runs: Path) -> str:
+def _shrink(run: ScenarioRun, identity: Identity, test: Path, runs: Path) -> ShrunkTest:
     rerun = rerunning.shrink_by_rerunning(
         RunPaths(runs / run.name), run.new_system, rerunning.TRIES, rerunning.BUDGET_S, finding=str(identity)
     )
     if not rerun.reduction.rate.failures:
         raise HarnessError("the smaller scenario did not fail again")
     rerun.write(test)
-    return rerun.summary()
+    return ShrunkTest(test, {identity}, rerun.summary())

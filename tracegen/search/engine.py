@@ -1,6 +1,6 @@
 """The search for bugs: it runs a strategy's jobs until a limit is reached, and groups the runs by their findings.
 
-Each finding is on disk, with its run and a regression test, as soon as it is found. So an interruption loses nothing.
+Each finding is on disk with its run as soon as it is found, so an interruption loses none. Its test is written next.
 """
 
 import os
@@ -22,7 +22,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import new_run
 from tracegen.search.drawing import DrawnScenarios
 from tracegen.search.report import SearchReport
-from tracegen.search.strategy import Outcome, SearchSpace, Strategy
+from tracegen.search.strategy import Outcome, SearchSpace, ShrunkTest, Strategy
 from tracegen.search.workers import Job, Workers
 from tracegen.systems.loading import load
 
@@ -155,18 +155,37 @@ class Search:
         run = self._directory / outcome.name
         if not self.report.add(outcome):
             shutil.rmtree(run, ignore_errors=True)
-        for finding in (each for each in self.report.new_findings if not each.test):
-            finding.test = str(self.strategy.write_test(run, finding.identity, self._tests))
+        untested = [each for each in self.report.new_findings if not each.test and not each.no_test]
+        for finding in untested:
+            finding.no_test = "the search ended before it had written one"
             finding.shrink_command = self.strategy.shrink_command(run, finding.identity)
+            self.report.write()
+        for finding in untested:
+            try:
+                finding.test, finding.no_test = str(self.strategy.write_test(run, finding.identity, self._tests)), ""
+            except HarnessError as error:
+                finding.no_test = str(error)
             self.report.write()
             notify(f"found in {run}: {finding.identity}")
 
     def _shrink(self) -> None:
         """Shrink the findings on this machine, one at a time, because several may share a run or a test."""
-        for finding in self.report.new_findings:
+        for finding in (each for each in self.report.new_findings if each.test):
             job = self.strategy.shrinking(self._directory / finding.kept[0], finding.identity, Path(finding.test))
             for _, result in replace(self._workers, cluster=None).results([job] if job else []):
-                finding.shrunk = f"not shrunk: {result}" if isinstance(result, HarnessError) else result
+                if isinstance(result, HarnessError):
+                    finding.shrunk = f"not shrunk: {result}"
+                else:
+                    self._replace_test(finding.test, result)
+
+    def _replace_test(self, old: str, shrunk: ShrunkTest) -> None:
+        """Give a shrunk test to the findings of the test `old` that it shows. Delete `old` unless others need it."""
+        sharing = [each for each in self.report.new_findings if each.test == old]
+        for finding in (each for each in sharing if each.identity in shrunk.findings):
+            finding.test, finding.shrunk = str(shrunk.file), shrunk.summary
+        self.report.write()
+        if all(each.test != old for each in sharing):
+            Path(old).unlink()
 
 
 @contextmanager

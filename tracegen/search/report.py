@@ -54,7 +54,8 @@ class SearchFinding(RunGroup, kw_only=True):
         reason: The reason in the file of known findings, or "" for a new finding.
         unchecked_events: The number of trace events that were not checked behind a known finding.
         cause: The `Outcome.cause` of the first run of a new finding.
-        test: The file that repeats the first run of a new finding.
+        test: The file that repeats the first run of a new finding, or "" if there is none.
+        no_test: The reason why a new finding has no test, or "" if it has one.
         shrunk: A sentence on how far that file was shrunk, or "" if that was not tried.
     """
 
@@ -64,6 +65,7 @@ class SearchFinding(RunGroup, kw_only=True):
     unchecked_events: int = 0
     cause: str = ""
     test: str = ""
+    no_test: str = ""
     shrink_command: str = ""
     shrunk: str = ""
 
@@ -225,6 +227,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
             "example": "" if finding.reason else "\n".join(_first(lines, EXPLANATION_LINES_MAX)),
             "report": next((str(path) for path in (run / REPORT_FILE, run) if path.exists()), ""),
             "test": finding.test,
+            "no test": finding.no_test,
             "shrink": finding.shrunk or finding.shrink_command,
         }
         return "\n".join(summary_line(label, text) for label, text in rows.items() if text)

@@ -1,7 +1,7 @@
 """The interface between the search and whatever chooses its runs. `drawing.py` implements it for any plug-in."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
@@ -106,6 +106,21 @@ class ChangeCoverage:
         return (executed if self.lines else "no function to aim at") + (outside if self.not_measured else "")
 
 
+@dataclass(frozen=True)
+class ShrunkTest:
+    """The result of shrinking a finding's test.
+
+    Attributes:
+        file: The test that replaces it, which may be the same file.
+        findings: The findings that `file` has been seen to fail with.
+        summary: A sentence on how far the test was shrunk.
+    """
+
+    file: Path
+    findings: Set[Identity]
+    summary: str
+
+
 @dataclass
 class Summary:
     """What a strategy adds to the report at the end of a search.
@@ -151,11 +166,15 @@ class Strategy(ABC):
 
     @abstractmethod
     def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:
-        """Write a file into `directory` that repeats the refused run in the directory `run`, and return its path."""
+        """Write a file into `directory` that repeats the refused run in the directory `run`, and return its path.
+
+        Raises:
+            HarnessError: No test repeats the finding, so none was written. The message says why.
+        """
 
     @abstractmethod
-    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[str] | None:
-        """Return a job that makes the file `test` smaller and returns a sentence on that, or None to leave the file."""
+    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[ShrunkTest] | None:
+        """Return a job that makes a smaller test than the file `test`, or None to leave the file."""
 
     def shrink_command(self, run: Path, identity: Identity) -> str:
         """Return the shell command that shrinks a finding of a run later, or "" if there is none."""

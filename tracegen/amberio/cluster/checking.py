@@ -6,7 +6,7 @@ shrinker can recognise the same failure. And a run that could not be checked fai
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -31,6 +31,14 @@ HARNESS: Final = "harness"
 """The check name under which a failure is reported if the harness itself could not complete or check the run."""
 TLC_TIMEOUT_S: Final = 240.0
 MALFORMED: Final = "malformed-trace"
+
+
+class FailedRun(AssertionError):
+    """The error with which a regression test fails. `findings` has the identities of its run's anomalies."""
+
+    def __init__(self, message: str, anomalies: Iterable[Anomaly] = ()) -> None:
+        super().__init__(message)
+        self.findings = frozenset(each.identity for each in anomalies)
 
 
 def check_run(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:

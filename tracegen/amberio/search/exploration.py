@@ -3,14 +3,13 @@
 `profiles.py` chooses the runs of an undirected search, and `aiming` those of a search that aims at a change.
 """
 
-import signal
 import tempfile
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from itertools import count, takewhile
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -21,13 +20,14 @@ from tracegen.amberio.cluster.checking import own_cpu_s
 from tracegen.amberio.mutants.catalogue import SOURCES, changes_of
 from tracegen.amberio.mutants.process import first_line, mutants_here
 from tracegen.amberio.search.aiming.aim import Aim, relevant_statements
-from tracegen.amberio.search.aiming.base import OnBase, export, replay_on_base
+from tracegen.amberio.search.aiming.base import UNKNOWN_CAUSE, OnBase, export, replay_on_base
 from tracegen.amberio.search.aiming.change import Change
 from tracegen.amberio.search.aiming.index import RUNS_MAX, CoverageIndex, IndexedRun
 from tracegen.amberio.search.aiming.probes import MEASURING, take_covered
 from tracegen.amberio.search.crossing import CrossedScenarios, DrawnRotations
 from tracegen.amberio.search.profiles import Profile, traits_of, undirected
-from tracegen.amberio.search.regression import failure_of, shrunk_source, write_test
+from tracegen.amberio.search.regression import as_written, file_name, shrunk_tests, whole_tests
+from tracegen.amberio.search.repeating import Failure, NotRepeated, crashed, with_alarm, write_failing
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.model import WITHOUT_TLC
@@ -35,16 +35,12 @@ from tracegen.amberio.targets.table import TARGETS, find_target
 from tracegen.backends.child import ChildDied
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import System
-from tracegen.search.strategy import ChangeCoverage, Outcome, SearchSpace, Strategy, Summary
+from tracegen.search.strategy import ChangeCoverage, Outcome, SearchSpace, ShrunkTest, Strategy, Summary
 from tracegen.search.workers import Job
 
-CALL_S_MAX: Final = 900
-"""The time limit for one run, or for shrinking one run, after which its worker process is ended."""
 CRASHED_RUN_S: Final = 4.0
 """The processor time that is counted for a run whose process has died."""
-NOT_REPLAYED: Final = "it is not known whether the change caused this: the run was not repeated on the base revision"
-
-Result = TypeVar("Result")
+NOT_REPLAYED: Final = f"{UNKNOWN_CAUSE}: the run was not repeated on the base revision"
 
 
 def strategy_for(system: System, space: SearchSpace) -> Strategy:
@@ -83,13 +79,14 @@ class Exploration(Strategy):
             find_target(name)
         self.first = f"{first_line(mutants)}; {MEASURING}"
         self.coverage, self.exercised, self.errors = CoverageIndex(), set[str](), set[tuple[str, str]]()
-        self._space = space
+        self._space, self._mutants = space, mutants
         self._totals = {name: defaultdict[str, float](int) for name in targets}
         self._runnable = set(targets)
         self._undirected = undirected(space.seed, targets)
         self._running: dict[str, tuple[Profile, int, Case]] = {}
         self._begun: set[str] = set()
         self._failed: dict[str, tuple[Case, RunResult]] = {}
+        self._tests: dict[str, Failure] = {}
         self._shrunk: set[str] = set()
         self._caused: set[Identity] = set()
         self._base = tempfile.TemporaryDirectory(prefix="amberio-base-")
@@ -113,8 +110,7 @@ class Exploration(Strategy):
     def outcome(self, name: str, run: MeasuredRun | HarnessError) -> Outcome:
         profile, seed, case = self._running.pop(name)
         if isinstance(run, ChildDied):
-            finding = f"the run crashed its process, or did not end within {CALL_S_MAX} s: {run}"
-            run = MeasuredRun(replace(RunResult.of([finding]), case=name, seed=case.seed, cpu_s=CRASHED_RUN_S))
+            run = MeasuredRun(replace(crashed(run), case=name, seed=case.seed, cpu_s=CRASHED_RUN_S))
             self._shrunk.add(name)  # the shrinker would crash or hang, too
         elif isinstance(run, HarnessError):
             self._runnable.discard(case.target)
@@ -131,14 +127,20 @@ class Exploration(Strategy):
         return Outcome(name, verdict, result.effective, result.cpu_s, may_be_inadequate=True, cause=cause)
 
     def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:
-        case, result = self._failed[run.name]
-        return write_test(case, replace(result, kept=str(run)), directory)
+        test = self._tests.get(run.name)
+        if not test or identity not in test.findings:  # the findings of a run share a test if it shows them
+            case, result = self._failed[run.name]
+            sources = whole_tests(case, replace(result, kept=str(run)))
+            test = self._tests[run.name] = write_failing(
+                sources, {identity}, directory / file_name(case), self._mutants
+            )
+        return test.file
 
-    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[str] | None:
-        if run.name in self._shrunk:  # all findings of a run share one test
+    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[ShrunkTest] | None:
+        if run.name in self._shrunk:  # shrinking takes minutes, so it aims only at a run's first finding
             return None
         self._shrunk.add(run.name)
-        return Job(run.name, partial(_shrink, *self._failed[run.name], test.parent))
+        return Job(run.name, partial(_shrink, *self._failed[run.name], identity, test))
 
     def finish(self) -> Summary:
         self.coverage.save()
@@ -188,33 +190,31 @@ def _as_known(verdict: Verdict, reason: str) -> Verdict:
 
 def run_measured(case: Case, runs: Path) -> MeasuredRun:
     """Run a case in a worker process that has begun with `MEASURING`. A failed run is kept below `runs`."""
-    return MeasuredRun(_with_alarm(run_case, case, runs, mutants_here()), take_covered())
+    return MeasuredRun(with_alarm(run_case, case, runs, mutants_here()), take_covered())
 
 
 def _run(case: Case, base: _Base | None, runs: Path) -> MeasuredRun:
-    result, covered, _ = run_measured(case, runs)
+    result, covered, _ = run_measured(as_written(case), runs)
     if not base or base.caused.issuperset(result.verdict.findings):
         return MeasuredRun(result, covered)
     began_s = own_cpu_s()
     (directory := runs / case.name).mkdir(exist_ok=True)
-    test = write_test(case, result, directory)
-    on_base = replay_on_base(test, _with_alarm(failure_of, test.read_text(encoding="utf-8")), base.tree, base.name)
-    return MeasuredRun(replace(result, cpu_s=result.cpu_s + own_cpu_s() - began_s), covered | take_covered(), on_base)
-
-
-def _shrink(case: Case, result: RunResult, tests: Path, runs: Path) -> str:
-    result = replace(result, kept=result.kept and str(runs / case.name))  # it may have run on another machine
     try:
-        source = _with_alarm(shrunk_source, case, result)
+        findings, file = result.verdict.findings.keys(), directory / file_name(case)
+        test = write_failing(whole_tests(case, result), findings, file, mutants_here())
+        on_base = replay_on_base(test.file, test.message, base.tree, base.name)
+    except NotRepeated as error:
+        on_base = OnBase("unknown", f"{UNKNOWN_CAUSE}: {error}")
+    return MeasuredRun(replace(result, cpu_s=result.cpu_s + own_cpu_s() - began_s), covered, on_base)
+
+
+def _shrink(case: Case, result: RunResult, finding: Identity, whole: Path, runs: Path) -> ShrunkTest:
+    result = replace(result, kept=result.kept and str(runs / case.name))  # it may have run on another machine
+    sources = iter(partial(with_alarm, next, shrunk_tests(case, result, finding), ""), "")
+    try:
+        test = write_failing(sources, {finding}, whole.with_stem(f"{whole.stem}_shrunk"), mutants_here())
+    except NotRepeated:
+        return ShrunkTest(whole, {finding}, "the test repeats the whole run")
     except Exception as error:  # a bug of the shrinker must not lose the finding
         raise HarnessError(repr(error)) from None
-    write_test(case, result, tests, source)
-    return "the test is shrunk" if source else "the test repeats the whole run"
-
-
-def _with_alarm(function: Callable[..., Result], *arguments: object) -> Result:
-    signal.alarm(CALL_S_MAX)
-    try:
-        return function(*arguments)
-    finally:
-        signal.alarm(0)
+    return ShrunkTest(test.file, test.findings, "the test is shrunk")

@@ -6,19 +6,22 @@ The module lists the run's steps wherever the target has any, so that it outlive
 - A cluster's scenario becomes its shrunk list of operations and faults.
 - If clients choose their operations while they run (`cache`, `volumes`), only the scenario's faults are reduced.
 - The other targets are single scripts that a seed varies. Their test names the script and the seed.
+
+This module only proposes sources. `repeating.py` decides which of them is written.
 """
 
 import re
-import runpy
 import tempfile
 import textwrap
-from collections.abc import Iterator, Sequence
-from contextlib import chdir, suppress
+import tomllib
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from tracegen.amberio.cluster.checking import own_cpu_s
+from checker.identity import Identity
+from tracegen.amberio.cluster.checking import FailedRun, own_cpu_s
 from tracegen.amberio.mutants.process import mutants_here
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import AmberioScenario
@@ -48,88 +51,82 @@ def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "") ->
         scenario: A scenario or its name, or "" to let the seed decide.
 
     Raises:
-        AssertionError: The run failed. The message lists the first findings.
+        FailedRun: The run failed. The message lists the first findings.
     """
     result = run_case(Case(seed, target, scenario), RUNS, mutants_here())
     if result.found:
-        raise AssertionError("\n".join(failure_lines(result)))
+        raise FailedRun("\n".join(failure_lines(result)), result.verdict.anomalies)
 
 
 def replay_scenario(target: str, text: str) -> None:
     """Simulate a scenario, given as TOML text, on a target, and assert that the run passes.
 
     Raises:
-        AssertionError: The run failed. The message lists the first findings.
+        FailedRun: The run failed. The message lists the first findings.
     """
-    with tempfile.TemporaryDirectory() as scratch:
-        (file := Path(scratch, "scenario.toml")).write_text(text, encoding="utf-8")
-        scenario = scenarios.load(file)
+    scenario = _parsed(text)
     replay_seed(target, scenario.seed, scenario)
 
 
-def write_test(case: Case, result: RunResult, directory: Path, source: str = "") -> Path:
-    """Write a pytest module that reproduces a failing run into `directory`, and return the module's path.
+def as_written(case: Case) -> Case:
+    """Return a case with its scenario as a regression test would read it.
 
-    `source` is the code of a shrunk test. If it is "", the test repeats the whole run.
+    An equal scenario need not give the same run. For example, the order of `mix` decides what a seed draws from it.
     """
-    source = source or _whole_source(case, result)
+    if not isinstance(case.scenario, AmberioScenario):
+        return case
+    return replace(case, scenario=_parsed(_scenario_text(replace(case.scenario, seed=case.seed))))
+
+
+def file_name(case: Case) -> str:
+    """Return the name of the file for a case's regression test."""
+    return f"test_{re.sub('[^a-z0-9]', '_', case.name.lower())}.py"
+
+
+def whole_tests(case: Case, result: RunResult) -> Iterator[str]:
+    """Yield the sources of tests of a whole failing run. One that needs no generator comes first, if there is one."""
+    return _with_comment(case, result, _whole_sources(case, result))
+
+
+def shrunk_tests(case: Case, result: RunResult, finding: Identity) -> Iterator[str]:
+    """Shrink a failing run, and yield the sources of tests that may show one of its findings, the smallest first.
+
+    The calling process must have the same mutants as the run.
+    """
+    return _with_comment(case, result, _shrunk_sources(case, result, finding))
+
+
+def _with_comment(case: Case, result: RunResult, sources: Iterable[str]) -> Iterator[str]:
     finding = "".join(filter(str.isprintable, result.headline))
     lines = [f"`tracegen search` found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
-    file = directory / f"test_{re.sub('[^a-z0-9]', '_', case.name.lower())}.py"
     # The first two lines are fixed, because Python would read a finding with "coding:" there as an encoding.
-    file.write_text(
-        "# A regression test.\n" + "".join(f"# {line}\n" for line in lines) + "\n" + source, encoding="utf-8"
-    )
-    return file
+    comment = "# A regression test.\n" + "".join(f"# {line}\n" for line in lines)
+    return (f"{comment}\n{source}" for source in sources if source)
 
 
-def shrunk_source(case: Case, result: RunResult) -> str:
-    """Shrink a failing run, and return the source of a small regression test for it, or "" if none was found.
-
-    The test has been run once and seen to fail. The calling process must have the same mutants as the run.
-    """
-    return next((source for source in _candidates(case, result) if source and failure_of(source)), "")
-
-
-def failure_of(source: str) -> str:
-    """Execute the only test in a regression module's source. Return its message, which is empty if it passes."""
-    with tempfile.TemporaryDirectory() as scratch:
-        (file := Path(scratch, "regression.py")).write_text(source, encoding="utf-8")
-        (test,) = (value for name, value in runpy.run_path(str(file)).items() if name.startswith("test_"))
-        try:
-            with chdir(scratch):
-                test()
-        except AssertionError as error:
-            return str(error) or repr(error)
-    return ""
-
-
-def _whole_source(case: Case, result: RunResult) -> str:
-    """Return a test of a whole run. It lists the steps or the scenario, if any, so that it needs no generator."""
+def _whole_sources(case: Case, result: RunResult) -> Iterator[str]:
     if result.kept and (steps := Path(result.kept, TEST_FILE)).exists():
-        return steps.read_text(encoding="utf-8")
+        yield steps.read_text(encoding="utf-8")
     scenario = case.scenario or find_target(case.target).drawn_scenario(case.seed)
     if isinstance(scenario, AmberioScenario):
-        return _scenario_source(case.target, replace(scenario, seed=case.seed))
-    imports, arguments = f"from {__name__} import replay_seed\n", f"{case.target!r}, {case.seed}"
-    if case.scenario:
-        arguments += f", {case.scenario!r}"
-    return f"{imports}\n\ndef test_seed() -> None:\n    replay_seed({arguments})\n"
+        yield _scenario_source(case.target, replace(scenario, seed=case.seed))
+    if isinstance(case.scenario, str):
+        arguments = f"{case.target!r}, {case.seed}" + (f", {case.scenario!r}" if case.scenario else "")
+        yield f"from {__name__} import replay_seed\n\n\ndef test_seed() -> None:\n    replay_seed({arguments})\n"
 
 
-def _candidates(case: Case, result: RunResult) -> Iterator[str]:
-    """Yield the sources of possible tests, the smallest first."""
+def _shrunk_sources(case: Case, result: RunResult, finding: Identity) -> Iterator[str]:
     target = find_target(case.target)
     yield target.shrunk_test(case)
     if target.generator and result.kept and not result.is_crash:
         with suppress(HarnessError):  # the run cannot be repeated operation by operation
-            yield _scenario_source(case.target, shrink(RunPaths(Path(result.kept))).scenario)
-    scenario = case.scenario or target.drawn_scenario(case.seed)
+            yield _scenario_source(case.target, shrink(RunPaths(Path(result.kept)), finding=finding).scenario)
+    scenario = as_written(case).scenario or target.drawn_scenario(case.seed)
     if isinstance(scenario, AmberioScenario):
-        yield _scenario_source(case.target, _with_fewer_faults(case, replace(scenario, seed=case.seed), result))
+        yield _scenario_source(case.target, _with_fewer_faults(case, replace(scenario, seed=case.seed), finding))
 
 
-def _with_fewer_faults(case: Case, scenario: AmberioScenario, result: RunResult) -> AmberioScenario:
+def _with_fewer_faults(case: Case, scenario: AmberioScenario, finding: Identity) -> AmberioScenario:
     end_s = own_cpu_s() + BUDGET_S
 
     def still_fails(faults: Sequence[FaultSpec]) -> bool:
@@ -139,14 +136,21 @@ def _with_fewer_faults(case: Case, scenario: AmberioScenario, result: RunResult)
             again = run_case(
                 replace(case, scenario=replace(scenario, faults=tuple(faults))), Path(runs), mutants_here()
             )
-        return not again.verdict.findings.keys().isdisjoint(result.verdict.findings)
+        return finding in again.verdict.findings
 
     return replace(scenario, faults=ddmin(scenario.faults, still_fails))
 
 
 def _scenario_source(target: str, scenario: AmberioScenario) -> str:
-    text = to_toml(replace(scenario, description="A failure that `tracegen search` found."))
     return (
-        f"from {__name__} import replay_scenario\n\nSCENARIO = r'''\n{text}'''\n\n\n"
+        f"from {__name__} import replay_scenario\n\nSCENARIO = r'''\n{_scenario_text(scenario)}'''\n\n\n"
         f"def test_scenario() -> None:\n    replay_scenario({target!r}, SCENARIO)\n"
     )
+
+
+def _scenario_text(scenario: AmberioScenario) -> str:
+    return to_toml(replace(scenario, description="A run of `tracegen search`."))
+
+
+def _parsed(text: str) -> AmberioScenario:
+    return scenarios.parse(tomllib.loads(text), Path("scenario.toml"))

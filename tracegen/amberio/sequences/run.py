@@ -7,7 +7,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from tracegen.amberio.cluster.checking import check_run, own_cpu_s
+from checker.identity import PROBLEM, gist
+from checker.verdict import Anomaly
+from tracegen.amberio.cluster.checking import FailedRun, check_run, own_cpu_s
 from tracegen.amberio.model.oracle import Observation
 from tracegen.amberio.model.request import is_read
 from tracegen.amberio.model.steps import Step
@@ -87,16 +89,21 @@ def replay(setup: Setup, *steps: Step) -> None:
     """Run the given steps on a simulated cluster as a test, and read everything back at the end.
 
     Raises:
-        AssertionError: The reference model does not allow a response, or the TLA+ spec does not allow the traces.
+        FailedRun: The reference model does not allow a response, or the TLA+ spec does not allow the traces.
     """
-    failure = check_sequence(setup, steps).failure
-    assert not failure, failure
+    with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
+        failure = run_sequence(setup, steps, run_paths := RunPaths(Path(scratch))).failure
+        anomalies = [Anomaly(PROBLEM, failure)] if failure else []
+        if setup.is_traced and (run_paths.run.exists() or not failure):
+            anomalies += check_run(run_paths)[0].anomalies
+    if anomalies:
+        raise FailedRun(anomalies[0].explanation, anomalies)
 
 
 def shrink(failing: SequenceResult) -> SequenceResult:
     """Rerun a failed sequence with fewer steps, parameters and features, and return the smallest failure found.
 
-    Only failures of the same `kind` count. The search is limited by `SHRINK_RUNS_MAX` and `SHRINK_CPU_S_MAX`.
+    Only failures with the same `kind` and `gist` count. `SHRINK_RUNS_MAX` and `SHRINK_CPU_S_MAX` limit the search.
     """
     best, runs, end_s = failing, iter(range(SHRINK_RUNS_MAX)), own_cpu_s() + SHRINK_CPU_S_MAX
 
@@ -104,7 +111,8 @@ def shrink(failing: SequenceResult) -> SequenceResult:
         nonlocal best
         if next(runs, None) is None or own_cpu_s() >= end_s:
             return False
-        if (result := check_sequence(setup or best.setup, steps)).kind != failing.kind:
+        result = check_sequence(setup or best.setup, steps)
+        if (result.kind, gist(result.failure)) != (failing.kind, gist(failing.failure)):
             return False
         best = result
         return True

@@ -6,6 +6,7 @@ from typing import Final
 
 from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.model.oracle import Mismatch
+from tracegen.amberio.model.patterns import ANY
 from tracegen.amberio.model.steps import Step
 from tracegen.amberio.sequences.driver import Driver
 from tracegen.amberio.sequences.features import Setup
@@ -15,6 +16,7 @@ from tracegen.core.workload import LoadPhase, RunContext, Workload
 
 TEST_FILE: Final = "test_sequence.py"
 _IMPORTS: Final = {
+    "model.patterns": ("ANY",),
     "model.rules.select": ("Records",),
     "model.steps": ("Chosen", "Content", "Moment", "Step"),
     "sequences.features": ("Setup",),
@@ -65,9 +67,10 @@ class SequenceWorkload(Workload):
 
 def as_test(setup: Setup, steps: Sequence[Step]) -> str:
     """Return the source of a Python test module that replays these steps in the simulator."""
-    lines = "".join(f"        {each!r},\n" for each in (setup, *steps))
+    lines = "".join(f"        {each!r},\n" for each in (setup, *steps)).replace(repr(ANY), "ANY")
     test = f"\n\ndef test_sequence() -> None:\n    replay(\n{lines}    )\n"
-    used = {module: ", ".join(name for name in names if f"{name}(" in test) for module, names in _IMPORTS.items()}
+    words = set(re.findall(r"(\w+)[(),]", test))
+    used = {module: ", ".join(name for name in names if name in words) for module, names in _IMPORTS.items()}
     return "".join(f"from tracegen.amberio.{module} import {names}\n" for module, names in used.items() if names) + test
 
 

@@ -12,6 +12,7 @@ from tracegen.amberio.mutants.catalogue import SOURCES
 from tracegen.amberio.search.aiming.change import git
 
 REPLAY_S_MAX: Final = 600
+UNKNOWN_CAUSE: Final = "it is not known whether the change caused this"
 _FAILED: Final = 7
 _PROGRAM: Final = f"""
 import runpy, sys
@@ -50,21 +51,18 @@ def replay_on_base(test: Path, failure: str, tree: Path, name: str) -> OnBase:
     """Run a regression test with the code in the exported `tree`, and compare the result with that of the change.
 
     Args:
-        failure: The message with which the test fails with the change, or "" if it does not repeat the run's failure.
+        failure: The message with which the test fails with the change.
         name: The name of the base revision, for messages.
     """
-    unknown = "it is not known whether the change caused this"
-    if not failure:
-        return OnBase("unknown", f"{unknown}: the run's test does not repeat the failure")
     command, environment = [sys.executable, "-c", _PROGRAM, str(test.resolve())], os.environ | {"PYTHONPATH": str(tree)}
     try:
         done = subprocess.run(command, cwd=tree, env=environment, capture_output=True, text=True, timeout=REPLAY_S_MAX)
     except subprocess.TimeoutExpired:
-        return OnBase("unknown", f"{unknown}: on {name}, the run did not end within {REPLAY_S_MAX} s")
+        return OnBase("unknown", f"{UNKNOWN_CAUSE}: on {name}, the run did not end within {REPLAY_S_MAX} s")
     if done.returncode == 0:
         return OnBase("passes", f"the change caused this: the same run passes on {name}")
     # A similar message does not suffice, because an old bug could then hide a new one with the same kind of symptom.
     if done.returncode == _FAILED and done.stdout.replace(str(tree), str(SOURCES)).strip() == failure.strip():
         return OnBase("same", f"the change did not cause this: the same run fails in the same way on {name}")
     last_line = (done.stdout if done.returncode == _FAILED else done.stderr).strip().rpartition("\n")[2]
-    return OnBase("unknown", f"{unknown}: on {name}, the run ends with {last_line.strip():.200}")
+    return OnBase("unknown", f"{UNKNOWN_CAUSE}: on {name}, the run ends with {last_line.strip():.200}")

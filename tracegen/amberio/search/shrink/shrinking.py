@@ -8,8 +8,9 @@ from typing import Final
 
 from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.identity import Identity
 from checker.progress import Notify
-from checker.verdict import Verdict
+from checker.verdict import Check, Verdict
 from tracegen.amberio.cluster.checking import check_run
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search.shrink.attempts import Attempts
@@ -39,10 +40,13 @@ class Shrunk:
     seconds: float
 
 
-def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
+def shrink(
+    run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None, finding: Identity | None = None
+) -> Shrunk:
     """Reduce a failing run of Amberio to a small scenario that fails in the same way in the simulator.
 
     `budget_s` is the approximate limit on CPU time. When it is used up, the smallest scenario so far is returned.
+    That scenario has `finding`, or any of the run's findings if `finding` is None.
 
     Raises:
         HarnessError: The run has no anomaly, does not fail when it is replayed, or also fails without its mutants.
@@ -51,6 +55,11 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
     report = read_report(run_paths)
     whole = recorded(run_paths)
     original, _ = check_run(run_paths)
+    if finding:
+        checks = (
+            Check(own.name, [each for each in own.anomalies if each.identity == finding]) for own in original.checks
+        )
+        original = Verdict(checks=list(checks))
     if not original.anomalies:
         raise HarnessError(f"{run_paths.root}: nothing is wrong with this run; there is nothing to shrink")
     with Attempts(report.mutants, budget_s) as attempts:

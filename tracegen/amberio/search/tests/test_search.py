@@ -1,8 +1,9 @@
 """`tracegen search` shares its time among the targets, and turns each failure into a test of that bug."""
 
 import json
+import runpy
+import signal
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -10,11 +11,18 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.amberio.mutants.process import call_with
-from tracegen.amberio.search import regression
+from checker.identity import Identity
+from tracegen.amberio.model.patterns import ANY
+from tracegen.amberio.model.steps import Moment, Step
+from tracegen.amberio.scenarios.scenario import AmberioScenario
+from tracegen.amberio.search import exploration, regression, repeating
 from tracegen.amberio.search.aiming import index
 from tracegen.amberio.search.exploration import MeasuredRun
-from tracegen.amberio.search.regression import failure_of
+from tracegen.amberio.search.profiles import Profile
+from tracegen.amberio.search.repeating import Failure, run_pytest
+from tracegen.amberio.sequences import run as sequences
+from tracegen.amberio.sequences.features import Setup
+from tracegen.amberio.sequences.workload import as_test
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import TARGETS
 from tracegen.backends.child import ChildDied
@@ -26,26 +34,39 @@ from tracegen.search.workers import Workers
 pytestmark = pytest.mark.gate
 
 
+def identities(*problems: str) -> frozenset[Identity]:
+    return frozenset(RunResult.of(problems).verdict.findings)
+
+
+DEATH = ChildDied("a worker process died with exit code 3")
+CRASH = frozenset(repeating.crashed(DEATH).verdict.findings)
+
+
 class FakeRuns:
     """Replaces the simulator and the clock. A run of `model` takes ten seconds, and any other run takes one."""
 
     def __init__(self) -> None:
         self.cases: list[Case] = []
         self.unavailable = self.crashing = ""
+        self.problems: list[str] = []
 
     def monotonic(self) -> float:
         return sum(10 if case.target == "model" else 1 for case in self.cases)
 
-    def results(self, jobs: Iterable[Any]) -> Iterator[tuple[str, MeasuredRun | HarnessError]]:
-        return ((job.name, self._result(job.function.args[0])) for job in jobs)
+    def results(self, jobs: Iterable[Any]) -> Iterator[tuple[str, Any]]:
+        for job in jobs:
+            is_run = job.function.func is exploration._run
+            yield job.name, self._result(job.function.args[0]) if is_run else job.function(Path())
 
     def _result(self, case: Case) -> MeasuredRun | HarnessError:
         self.cases.append(case)
         if case.target == self.unavailable:
             return HarnessError("no FUSE")
         if case.target == self.crashing:
-            return ChildDied("a worker process died with exit code 3")
-        return MeasuredRun(msgspec.structs.replace(RunResult.of([]), cpu_s=10 if case.target == "model" else 1))
+            return DEATH
+        return MeasuredRun(
+            msgspec.structs.replace(RunResult.of(self.problems), cpu_s=10 if case.target == "model" else 1)
+        )
 
 
 @pytest.fixture(autouse=True)
@@ -67,6 +88,12 @@ def search(directory: Path, *options: str) -> tuple[int, Any]:
     return result.exit_code, json.loads(result.stdout)
 
 
+def run_source(source: str, directory: Path) -> None:
+    (file := directory / "regression.py").write_text(source)
+    (test,) = (value for name, value in runpy.run_path(str(file)).items() if name.startswith("test_"))
+    test()
+
+
 def test_each_search_has_a_new_first_seed(fake: FakeRuns, tmp_path: Path) -> None:
     code, report = search(tmp_path, "--minutes=1")
     assert (code, report["findings"]) == (0, [])
@@ -86,17 +113,96 @@ def test_the_first_seed_determines_the_runs_of_an_undirected_search(fake: FakeRu
 
 
 @pytest.mark.parametrize("target", ["cluster:faults", "cluster:lookups", "cluster:erasure", "cluster:cache"])
-def test_the_written_test_has_the_drawn_scenario(target: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_written_test_has_the_scenario_of_the_run_in_the_same_order(
+    target: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def run_case(case: Case, *_: object) -> RunResult:
-        repeated.append(case.scenario)
+        assert isinstance(case.scenario, AmberioScenario)
+        simulated.append((case.seed, case.scenario, list(case.scenario.workload.mix)))
         return RunResult.of([])
 
-    repeated = list[Any]()
-    monkeypatch.setattr(regression, "run_case", run_case)
-    for seed in range(10):
-        failure_of(regression.write_test(Case(seed, target), RunResult.of(["a finding"]), tmp_path).read_text())
-        drawn = TARGETS[target].drawn_scenario(seed)
-        assert drawn and replace(repeated[-1], description=drawn.description, path=drawn.path) == drawn
+    simulated = list[object]()
+    for module in (exploration, regression):
+        monkeypatch.setattr(module, "run_case", run_case)
+    monkeypatch.setattr(signal, "alarm", lambda _: 0)
+    for case in map(Profile(target).case, range(5)):
+        exploration._run(case, None, tmp_path)
+        (source,) = regression.whole_tests(case, RunResult.of(["a finding"]))
+        run_source(source, tmp_path)
+        assert simulated.pop() == simulated.pop()
+
+
+def test_a_step_with_a_time_that_the_model_does_not_know_can_be_written(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    replayed = list[Step]()
+    monkeypatch.setattr(sequences, "replay", lambda _, *steps: replayed.extend(steps))
+    run_source(as_test(Setup(1), [Step(1, "alice", "s3:GetObject", IfModifiedSince=Moment(0, ANY))]), tmp_path)
+    assert [step.parameters for step in replayed] == [{"IfModifiedSince": Moment(0, ANY)}]
+
+
+TOY = """import os, sys
+from checker.verdict import Anomaly
+from tracegen.amberio.cluster.checking import FailedRun
+from tracegen.amberio.mutants.process import mutants_here
+
+def test_toy():
+    {}
+"""
+
+
+@pytest.mark.parametrize(
+    ("body", "findings"),
+    [
+        ("assert 'impl' not in sys.modules", identities()),
+        ("raise FailedRun('', [Anomaly('problem', *mutants_here())])", identities("range-off-by-one")),
+        pytest.param("gone", identities("NameError: name 'gone' is not defined"), marks=pytest.mark.deep),
+        pytest.param("os._exit(3)", CRASH, marks=pytest.mark.deep),
+    ],
+)
+def test_pytest_runs_in_a_new_process_with_the_mutants(body: str, findings: set[Identity], tmp_path: Path) -> None:
+    (file := tmp_path / "test_toy.py").write_text(TOY.format(body))
+    assert run_pytest(file, ["range-off-by-one"]).findings == findings
+
+
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        ({"steps": "a b", "seed": "a b", "small": "a b"}, ["small", "small"]),
+        ({"steps": "a b", "seed": "a b", "small": "a"}, ["small", "steps"]),
+        ({"steps": "a b", "seed": "a b", "small": "c"}, ["steps", "steps"]),
+        ({"steps": "", "seed": "a b", "small": ""}, ["seed", "seed"]),
+        ({"steps": "b", "seed": "c", "small": ""}, ["", "steps"]),
+        ({"steps": "", "seed": "", "small": "a b"}, ["", ""]),
+    ],
+)
+def test_only_a_test_that_shows_its_finding_is_written(
+    shown: dict[str, str], expected: list[str], fake: FakeRuns, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def toy_pytest(file: Path, _: object) -> Failure:
+        return Failure(file, identities(*shown[file.read_text()].split()), "")
+
+    fake.problems = ["a", "b"]
+    monkeypatch.setattr(repeating, "run_pytest", toy_pytest)
+    monkeypatch.setattr(signal, "alarm", lambda _: 0)
+    monkeypatch.setattr(exploration, "whole_tests", lambda *_: iter(["steps", "seed"]))
+    monkeypatch.setattr(exploration, "shrunk_tests", lambda *_: iter(["small"]))
+    (earlier := tmp_path / "test_store_5.py").write_text("of an earlier search")
+    code, report = search(tmp_path, "--max-runs=1", "--seed=5", "--target=store")
+    tests = [each["test"] for each in report["findings"]]
+    assert (code, [test and Path(test).read_text() for test in tests]) == (1, expected)
+    assert ["does not recur" in each["no_test"] for each in report["findings"]] == [not test for test in tests]
+    assert set(tmp_path.glob("*.py")) == {earlier, *map(Path, filter(None, tests))}
+    assert earlier.read_text() == "of an earlier search"
+
+
+def test_an_interruption_keeps_the_finding_but_no_untried_test(
+    fake: FakeRuns, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake.problems = ["a"]
+    monkeypatch.setattr(repeating, "run_pytest", lambda *_: signal.raise_signal(signal.SIGINT))
+    code, report = search(tmp_path, "--max-runs=1", "--target=store")
+    assert (code, report["findings"][0]["test"], list(tmp_path.glob("*.py"))) == (1, "", [])
 
 
 def test_a_target_that_cannot_run_is_reported_while_the_others_go_on(fake: FakeRuns, tmp_path: Path) -> None:
@@ -105,7 +211,10 @@ def test_a_target_that_cannot_run_is_reported_while_the_others_go_on(fake: FakeR
     assert (code, *report["errors"], report["details"]["store"]["runs"]) == (2, "crash could not be run: no FUSE", 59)
 
 
-def test_a_run_that_ends_its_process_is_a_failure(fake: FakeRuns, tmp_path: Path) -> None:
+def test_a_run_that_ends_its_process_is_a_failure(
+    fake: FakeRuns, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repeating, "run_pytest", lambda file, _: Failure(file, CRASH, ""))
     fake.crashing = "store"
     code, report = search(tmp_path, "--fail-fast", "--seed=5", "--target=store")
     assert code == 1
@@ -130,9 +239,9 @@ def test_a_failure_becomes_a_test_that_fails_only_with_the_bug(
     _, report = search(
         tmp_path, f"--target={target}", f"--mutant={mutant}", "--seed=1", "--max-runs=100", "--fail-fast"
     )
-    source = Path(report["findings"][0]["test"]).read_text()
-    assert steps in source
-    assert call_with([mutant], failure_of, source) and not failure_of(source)
+    file = Path(report["findings"][0]["test"])
+    assert steps in file.read_text()
+    assert run_pytest(file, [mutant]).findings and run_pytest(file, []).message == "the test passes"
 
 
 @pytest.mark.deep  # the result depends on the commit, and not only on the tree
