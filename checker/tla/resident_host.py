@@ -11,12 +11,13 @@ TLC expects a new JVM for each run, and has static state. That state was listed 
 
 - The table of interned strings. It records where each name is defined, and decides the order of strings, and thus the
   result of CHOOSE. `_StaticState` restores the table before each run.
-- Options, the current checker, the current spec, and the warnings that TLC has printed and would not repeat.
+- Options, the random seed, the current checker and spec, and the warnings that TLC has printed and would not repeat.
   `_StaticState` restores them too. Thread-local values are new, because each run has its own thread.
-- The pool of file buffers. After some errors, TLC closes a file twice, and so puts its buffer into the pool twice. Two
-  files of a later run would then overwrite each other's contents. `_StaticState` empties the pool.
-- State that TLC itself initialises in each run: SANY's configuration and context, the model values, and the polynomial
-  for fingerprints.
+- The pool of file buffers. A file puts its buffer there each time that it is closed, and two files with the same buffer
+  overwrite each other's contents. `_StaticState` empties the pool. The JVM runs no finalizers, because that of a
+  fingerprint set would close its files again during a later run. This needs Java 18; an older one does not start.
+- State that TLC itself initialises in each run: SANY's configuration and context, the model values, the polynomial
+  for fingerprints, and the name of the trace file.
 """
 
 import json
@@ -64,6 +65,7 @@ STATEFUL_CLASSES: Final = (
     "tlc2.tool.TLCStateMut",
     "tlc2.tool.liveness.LiveWorker",
     "tlc2.util.BufferedRandomAccessFile",
+    "tlc2.value.RandomEnumerableValues",
     "util.UniqueString",
 )
 """The Java classes whose static variables hold the state of a TLC run, and must be restored before the next run."""
@@ -114,7 +116,7 @@ def _variables(class_name: str, *, are_static: bool) -> list[Any]:
 @cache
 def _start_java() -> _StaticState:
     _, _, libjvm, *options = sys.argv
-    jpype.startJVM(libjvm, *options)
+    jpype.startJVM(libjvm, "--finalization=disabled", *options)
     return _StaticState()
 
 

@@ -1,5 +1,6 @@
 """A resident TLC gives the results of a new one, whatever it has run before, and ends with its parent."""
 
+import json
 import os
 import select
 import subprocess
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from checker.tla import tlc
+from checker.tla.java_isolation import isolation_options, java_environment
 
 pytestmark = pytest.mark.gate
 
@@ -52,13 +54,46 @@ def test_no_run_affects_a_later_one(tool: tlc.Tool, tmp_path: Path) -> None:
     assert tool.resident.runs - before == 2 * len(CONFLICTING)
 
 
-def test_files_that_a_failed_run_closed_twice_do_not_spoil_a_later_run(tool: tlc.Tool, tmp_path: Path) -> None:
-    body = r"VARIABLE x  Init == x = 0  Next == x' = (x + 1) % 2000  Grows == [](x = 1 => <>(x > 0))"
-    for _ in range(3):
-        assert run(tool, tmp_path, ("VARIABLE x  Init == x = 0  Next == x' = 1 \\div x", "")).error
-        assert run(tool, tmp_path, (r"VARIABLE x  Init == x = 0  Next == x' = x  I == x = 1", "INVARIANT I")).violated
-        later = run(tool, tmp_path, (body, "PROPERTY Grows"))
-        assert (later.distinct, later.violated, later.error) == (2000, None, None)
+BUFFERS_AFTER_RUNS = """
+import json, os
+from jpype import JClass
+from checker.tla import resident_host
+
+state = resident_host._start_java()
+for number in range(3):
+    state.restore()
+    _, exit_code = resident_host._run_tlc(["-fpmem", "0.01", "-metadir", f"states-{number}", "M"], [])
+system, file_class = JClass("java.lang.System"), JClass("tlc2.util.BufferedRandomAccessFile")
+buffer, pooled = map(file_class.class_.getDeclaredField, ("buff", "numAvailBuffs"))
+buffer.setAccessible(True)
+pooled.setAccessible(True)
+
+state.restore()
+system.gc()
+system.runFinalization()
+inherited = int(pooled.getInt(None))
+files = [file_class("M.tla", "r") for _ in range(100)]
+buffers = JClass("java.util.IdentityHashMap")()
+for file in files:
+    buffers.put(buffer.get(file), file)
+print(json.dumps([exit_code, buffers.size(), inherited]), flush=True)
+os._exit(0)
+"""
+"""A program that makes some runs as the host does, collects their garbage, and opens files as the next run would."""
+
+
+def test_the_files_of_a_run_share_no_buffer_with_each_other_or_with_an_earlier_run(
+    tool: tlc.Tool, tmp_path: Path
+) -> None:
+    (tmp_path / "M.tla").write_text("---- MODULE M ----\nVARIABLE x  Init == x = 0  Next == x' = x\n====\n")
+    (tmp_path / "M.cfg").write_text("INIT Init NEXT Next\n")
+    assert tool.resident
+    java = ("-Xmx256m", "-XX:TieredStopAtLevel=1", f"-Djava.class.path={tool.resident._class_path}")
+    host_arguments = ("-", str(tool.resident._libjvm), *java, *isolation_options(tmp_path))
+    command = [sys.executable, "-c", BUFFERS_AFTER_RUNS, *host_arguments]
+    output = subprocess.check_output(command, cwd=tmp_path, env=java_environment(), timeout=TIMEOUT_S)
+    exit_code, distinct, inherited = json.loads(output)
+    assert (exit_code, distinct, inherited) == (0, 100, 0)
 
 
 def test_a_jvm_that_is_late_or_killed_is_replaced(tool: tlc.Tool, tmp_path: Path) -> None:
