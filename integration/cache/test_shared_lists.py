@@ -102,19 +102,17 @@ def test_a_list_asks_the_origin_once_for_the_checksum_algorithm_of_an_object_tha
 
 
 @pytest.mark.gate
-def test_a_list_renews_unchanged_objects_and_reveals_the_others(nodes: Nodes, moto: Moto) -> None:
+def test_a_list_reveals_changed_objects_but_renews_none(nodes: Nodes, moto: Moto) -> None:
     bucket = filled(nodes, moto)
     bucket.admin("POST cache/warm")
     bucket.origin.put("a", b"changed")
     bucket.origin.delete_object(Key="a0")
     time.sleep(2)
-    began_s = time.monotonic()
     moto.reset()
     assert nodes.request(f"GET /{bucket.name}", cache_control="max-age=1").headers["x-amberio-cache"] == "miss"
     reply = nodes.request(f"GET /{bucket.name}/a/1")
-    assert int(reply.headers["age"]) <= time.monotonic() - began_s + 1
-    assert (reply.body, bucket.clients[1].get("a0"), len(moto.seen)) == (b"a/1", None, 1)
-    assert bucket.clients[2].get("a") == b"changed"
+    assert (reply.body, int(reply.headers["age"]) >= 2, len(moto.seen)) == (b"a/1", True, 1)
+    assert (bucket.clients[1].get("a0"), bucket.clients[2].get("a")) == (None, b"changed")
 
 
 @pytest.mark.parametrize("query", [{}, {"KeyMarker": "a"}, {"MaxKeys": 1}, {"Delimiter": "-"}], ids=str)

@@ -105,9 +105,7 @@ def test_a_tree_of_several_full_responses_is_listed_warmed_recovered_and_detache
 
 
 @pytest.mark.parametrize("store", STORES[1:], indirect=True)
-def test_the_last_page_of_a_list_undoes_no_write_since_the_first(
-    store: Any, nodes: Nodes
-) -> None:
+def test_the_last_page_of_a_list_undoes_no_write_since_the_first(store: Any, nodes: Nodes) -> None:
     client = attach(nodes, filled(store, keys := keys_of(LARGE_TREE))).clients[0]
     pages = iter(client.s3.get_paginator("list_objects_v2").paginate(Bucket=client.bucket))
     listed = [*next(pages)["Contents"], *next(pages)["Contents"]]

@@ -46,7 +46,6 @@ MISSES_MAX: Final = 2048
 """The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
 PRESUMED_MAX: Final = 64
 """The number of objects with a presumed time for which a page waits. With more, listing the origin is cheaper."""
-_UNDOUBTED: Final = Freshness(math.inf)
 
 T = TypeVar("T", Found, OriginsPage)
 Select = Callable[[Observation], Awaitable[Observation]]
@@ -136,10 +135,11 @@ class Lookups:
 
     async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
         """Publish an observation, and repair the single keys that it leaves in doubt. A new folder may be too large."""
+        enough = Freshness(0) if seen.may_hide else ANY_AGE  # A key that the list has omitted still has its entry.
         for keys in await self._index.publish(exchange, seen):
             if keys.is_one_key:
                 key = Key(bucket, exchange.origin_id, keys.start)
-                read_key = partial(self._index.get, key, _UNDOUBTED if seen.may_hide else ANY_AGE, with_headers=True)
+                read_key = partial(self._index.get, key, enough, with_headers=True)
                 self._index.repairs.start(key, read_key, partial(self._fetch, key, None, "background"))
 
     @asynccontextmanager

@@ -39,8 +39,15 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     verdict = verify(run.root, ONE_JVM)
     assert verdict.status == "accepted", verdict
     actions = manifests.read(spec_file("spec/cache/manifest.toml")).kinds
-    assert [each for each in verdict.replay.never_taken if each.split()[0] in actions] == []
+    assert [each for each in verdict.replay.never_taken if each.split()[0] in actions] == ["Spare"], "it hides no keys"
     assert "Invalidate" in verdict.replay.never_taken
+
+
+@pytest.mark.gate
+def test_lists_of_a_store_with_snapshots_and_hidden_keys_are_as_the_spec_allows(tmp_path: Path) -> None:
+    verdict = verify(simulated(Case(1, scenario="shared-origin-lists-snapshots"), tmp_path).root, ONE_JVM)
+    assert verdict.status == "accepted", verdict
+    assert {"Continue", "Spare"}.isdisjoint(verdict.replay.never_taken)
 
 
 @pytest.mark.deep
