@@ -19,6 +19,13 @@ ListStyle = Literal["s3", "snapshot", "tree"]
 """How a store lists: as S3 does, from snapshots as MinIO does, or in the order of a tree as SeaweedFS does."""
 
 
+Hiding = Literal["nothing", "children", "parents"]
+"""Which of the keys `a` and `a/b` a store hides if it has both.
+
+MinIO omits `a/b` from its lists. SeaweedFS omits `a`, and also the keys in folders named `.uploads` or `*.versions`.
+"""
+
+
 class StoreRequest(NamedTuple):
     """A request to a store. `target` is its path and query, and the names of `headers` are in lower case."""
 
@@ -37,12 +44,14 @@ class Flaw(NamedTuple):
         endangers_shipments: Whether a late request could destroy a newer object. This makes the exclusive origin modes,
             in which the cluster is the store's only writer, unsafe.
         lists: How the store lists its keys.
+        hides: Which keys its lists omit.
     """
 
     rewrite: Callable[[StoreRequest], StoreRequest]
     only_if_missing: bool = False
     endangers_shipments: bool = False
     lists: ListStyle = "s3"
+    hides: Hiding = "nothing"
 
     def attempts(self, request: StoreRequest) -> list[StoreRequest]:
         """Return the requests that make a correct store respond to `request` as the flawed store would.
@@ -95,5 +104,7 @@ FLAWS: Final[Mapping[str, Flaw]] = {
     "batch_merges_slashes": Flaw(partial(_edit_batch, rb"(?<=<Key>)[^<]+", posixpath.normpath)),
     "lists_snapshots": Flaw(partial(_merge_target, "DELETE"), lists="snapshot"),
     "lists_a_tree": Flaw(partial(_merge_target, "DELETE"), lists="tree"),
+    "hides_children": Flaw(partial(_merge_target, "DELETE"), lists="snapshot", hides="children"),
+    "hides_parents": Flaw(partial(_merge_target, "DELETE"), lists="tree", hides="parents"),
 }
 """All flaws by name. An operation that merges slashes also resolves the segments `.` and `..`."""

@@ -33,7 +33,7 @@ from tracegen.amberio.cluster.scripting import xml
 from tracegen.amberio.cluster.sim.environment import SimRandom
 from tracegen.amberio.cluster.sim.fake_bucket import BucketFailure, FakeBucket
 from tracegen.amberio.cluster.sim.origin import BYTES_PER_S, LATENCY_S, BucketRequest, SimBucket
-from tracegen.backends.origin_flaws import FLAWS, ListStyle, StoreRequest
+from tracegen.backends.origin_flaws import FLAWS, Flaw, StoreRequest
 from tracegen.backends.origin_responses import EndlessResponse, padding
 from tracegen.backends.s3.effects import EMPTY_PAGE_TOKEN, draw_fault, made_up, response_under
 from tracegen.backends.s3.messages import in_place_of, message_of
@@ -252,7 +252,7 @@ def respond(bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: str = "
     for method, target, headers, content in FLAWS[flaw].attempts(received):
         try:
             response = _Request(
-                bucket, HttpRequest(method, endpoint + target, headers, b""), content, FLAWS[flaw].lists
+                bucket, HttpRequest(method, endpoint + target, headers, b""), content, FLAWS[flaw]
             ).execute()
         except BucketFailure as failure:
             response = _refusal(failure)
@@ -262,8 +262,8 @@ def respond(bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: str = "
 
 
 class _Request:
-    def __init__(self, bucket: FakeBucket, request: HttpRequest, body: bytes, lists: ListStyle) -> None:
-        self._bucket, self._lists = bucket, lists
+    def __init__(self, bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: Flaw) -> None:
+        self._bucket, self._flaw = bucket, flaw
         self._method, self._headers, self._body = request.method, request.headers, body
         self._key = _key_in(request.url)
         self._query = dict(parse_qsl(urlsplit(request.url).query, keep_blank_values=True))
@@ -354,7 +354,7 @@ class _Request:
         query = self._query
         prefix, delimiter, limit = query.get("prefix", ""), query.get("delimiter", ""), int(query.get("max-keys", 1000))
         token, start = query.get("continuation-token", ""), query.get("start-after") or query.get("marker", "")
-        names, next_token = self._bucket.listings.page(self._lists, prefix, delimiter, limit, token, start)
+        names, next_token = self._bucket.listings.page(self._flaw, prefix, delimiter, limit, token, start)
         is_truncated = bool(next_token)
         listed = xml(IsTruncated=str(is_truncated).lower(), KeyCount=len(names))
         is_encoded = "encoding-type" in query

@@ -514,9 +514,13 @@ def shared_slow_link(seed: int) -> AmberioScenario:
 
 
 def _flaw(seed: int) -> str:
-    """Draw at most one flaw, since a node that detects one flaw may thereby be safe from a second that it misses."""
+    """Draw at most one flaw, since a node that detects one flaw may thereby be safe from a second that it misses.
+
+    A store that hides keys is not drawn, because the lists of a shared bucket may omit those keys.
+    """
     rng = random.Random(f"{seed}/swarm/flaw")
-    return rng.choice([name for name in FLAWS if name != "none"]) if rng.random() < FLAW_SHARE else "none"
+    drawn = [name for name, flaw in FLAWS.items() if name != "none" and flaw.hides == "nothing"]
+    return rng.choice(drawn) if rng.random() < FLAW_SHARE else "none"
 
 
 def _overtaking(rng: random.Random, duration_s: float, target: str, most_ms: float = 400.0) -> FaultSpec:
