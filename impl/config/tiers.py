@@ -187,6 +187,11 @@ class ArchiveSettings(ShippingSettings, frozen=True):
 
     For example, with `site-7/`, the object `cat.jpg` in the bucket `photos` is stored as `site-7/photos/cat.jpg`.
     """
+    allow_unsafe: bool = False
+    """Whether to write to a default origin that ignores `If-Match` when an object is overwritten.
+
+    At such a store, a request that is delayed in the network can replace a newer object.
+    """
 
     def validated(self, source: Source) -> Self:
         if self.kind == "none" and (self.mode != "none" or any(rule.mode != "none" for rule in self.rules)):

@@ -13,8 +13,9 @@ from impl.origin.definition import AccessKey, Location, Origin
 def default_origin(settings: Settings) -> Origin | None:
     """Return the origin that the configuration defines for all buckets, or None if it defines none.
 
-    The origin is not tested, because a node must be able to start while its origin is unreachable. The id leaves out
-    the endpoint, which may differ between nodes.
+    The origin is not tested yet, because a node must be able to start while its origin is unreachable
+    (exclusive/stores/examination.py). The id leaves out the endpoint, which may differ between nodes. A recovered
+    site has no choice of origin, and so needs no consent for an unsafe one.
     """
     section, s3 = settings.archive, settings.archive.s3 or S3ArchiveSettings()
     if section.kind == "none":
@@ -48,7 +49,7 @@ def default_origin(settings: Settings) -> Origin | None:
         read_timeout_s=s3.read_s,
         lag_s_max=section.lag_s_max,
         is_tested=False,
-        accepts_ignored_conditions=True,
+        accepts_ignored_conditions=section.allow_unsafe or settings.site.epoch > 0,
     )
 
 

@@ -138,7 +138,7 @@ class Origins(Job):
         true, an empty directory counts as a missing mount, and is not made into an origin.
         """
         return self.connector.open_with(
-            current(), self.link(bucket), lambda: self.client(bucket, current()), was_there=was_there
+            current, self.link(bucket), lambda: self.client(bucket, current()), was_there=was_there
         )
 
     async def open_former(self, origin: Origin) -> RemoteBucket:
@@ -165,7 +165,8 @@ class Origins(Job):
             NoQuorum: The key's register cannot be read.
         """
         if not isinstance(origin.credentials, StoredKey):
-            return self._configured_key if origin == self.default else None
+            is_default = self.default and (origin.id, origin.location) == (self.default.id, self.default.location)
+            return self._configured_key if is_default else None
         head = await self._registers.head(origin.credentials.path)
         if head is None or head.deleted:
             raise OriginUnavailable("the origin's credentials have been replaced; try again, or set them again")

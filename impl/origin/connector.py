@@ -69,17 +69,22 @@ class Connector:
         directory counts as a missing mount, and is not made into an origin.
         """
         link = OriginLink(self._clock)
-        return self.open_with(origin, link, partial(self.client, origin, key, link), was_there=was_there)
+        return self.open_with(lambda: origin, link, partial(self.client, origin, key, link), was_there=was_there)
 
     def open_with(
-        self, origin: Origin, link: OriginLink, connect: Callable[[], Awaitable[OriginClient]], *, was_there: bool
+        self,
+        current: Callable[[], Origin],
+        link: OriginLink,
+        connect: Callable[[], Awaitable[OriginClient]],
+        *,
+        was_there: bool,
     ) -> RemoteBucket:
         """Return an origin as a bucket whose keys include the origin's prefix. This sends no request.
 
-        `connect` returns the client for each request to an S3 origin. An empty directory is made into an origin only
-        if `was_there` is false. Otherwise it counts as a missing mount.
+        `current` returns the origin's latest record, and `connect` the client for each request to an S3 origin. An
+        empty directory is made into an origin only if `was_there` is false. Otherwise it counts as a missing mount.
         """
-        limits = self._environment.limits
+        origin, limits = current(), self._environment.limits
         backend: BucketBackend
         if directory := origin.location.directory:
             backend = DirectoryBucket(self._environment.open_tree(Path(directory), was_there), link, self._clock)
@@ -89,7 +94,7 @@ class Connector:
             backend = S3Bucket(origin, connect)
         if origin.read_timeout_s > USUAL_READ_TIMEOUT_S:
             limits = dataclasses.replace(limits, attempt_s=max(limits.attempt_s, 2 * origin.read_timeout_s))
-        return RemoteBucket(backend, link, limits, self._clock, self._random)
+        return RemoteBucket(backend, link, limits, self._clock, self._random, current)
 
     async def close(self) -> None:
         """Close the connections to all origins."""

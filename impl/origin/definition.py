@@ -46,6 +46,14 @@ In `shared`, the origin decides the order of writes. The other modes are exclusi
 `none`, an object is shipped only on demand.
 """
 
+Nesting = Literal["listed", "unlisted", "lost"]
+"""What a store does if it gets both `a` and `a/b`.
+
+- `listed`: It keeps and lists both, as S3 does.
+- `unlisted`: It serves both, but omits `a/b` from its lists, as MinIO does.
+- `lost`: It turns `a` into a folder, as SeaweedFS does, or refuses the second key.
+"""
+
 Detachment = Literal["fetch", "leave", "abandon"]
 """The ways to treat a bucket's objects when its exclusive origin is detached.
 
@@ -189,7 +197,12 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     needs_bare_etags: bool = False
     """Whether the origin accepts the If-Match of a write only if its ETag has no quotes."""
     merges_slashes: bool = False
-    """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it."""
+    """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it.
+
+    It is also true of every origin whose test has shown that it hides keys.
+    """
+    tested_nesting: Nesting | None = None
+    """The origin's `nesting` as a test has shown it, or None. Releases before 1.6 did not test that."""
     lists_in_order: bool | None = None
     """Whether the origin lists keys in the order of their bytes, as S3 does, or None if that has not been tested."""
     omits_empty_folders: bool = False
@@ -280,6 +293,29 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.lists_like_s3 if self.lists_in_order is None else self.lists_in_order and self.omits_empty_folders
 
     @property
+    def walks_tree(self) -> bool:
+        """Whether the origin lists a tree of files as SeaweedFS does, which omits keys in its own internal folders."""
+        return self.merges_slashes and self.lists_in_order is False
+
+    @property
+    def nesting(self) -> Nesting:
+        """What the origin does with both `a` and `a/b`. Without a test of that, its other properties decide.
+
+        With versioning, SeaweedFS passes the test, and yet loses the objects from before the versioning.
+        """
+        if self.walks_tree:
+            return "lost"
+        if self.tested_nesting is not None:
+            return self.tested_nesting
+        is_unknown = not self.is_tested and self.location.endpoint_url is not None
+        return "unlisted" if self.merges_slashes or is_unknown else "listed"
+
+    @property
+    def may_hide_keys(self) -> bool:
+        """Whether the origin may omit objects from its lists, so that an exclusive mode keeps notes of those."""
+        return self.nesting != "listed"
+
+    @property
     def unsafe_conditions(self) -> list[str]:
         """The request conditions that the origin ignores although shipments rely on them. Shared mode has none."""
         return [name for name in self.ignored_conditions if name.startswith(SHIPPED_BY) and not self.is_shared]
@@ -301,9 +337,11 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     def may_mistake(self, key: str) -> bool:
         """Return whether the origin might take this key for another. Such keys would evade policies, and are refused.
 
-        Only AWS, and an origin that has passed the test, is trusted with empty segments and backslashes.
+        Only AWS, and an origin that has passed the test at its attachment, is trusted with empty segments and
+        backslashes. The test of the default origin does not count, because a node may have to start without it.
         """
-        is_literal = not self.merges_slashes and (self.is_tested or self.location.endpoint_url is None)
+        has_passed = self.is_tested and self.scope == "bucket"
+        is_literal = not self.merges_slashes and (has_passed or self.location.endpoint_url is None)
         return has_dot_segment(key) or (not is_literal and ("//" in f"/{key}" or "\\" in key))
 
 
@@ -325,6 +363,11 @@ def is_hidden(key: str) -> bool:
     if RESERVED[:-1] not in key:
         return False
     return key.startswith(RESERVED) or (posixpath.normpath("./" + key.replace("\\", "/")) + "/").startswith(RESERVED)
+
+
+def is_in_internal_folder(key: str) -> bool:
+    """Return whether a key is in a folder `.uploads` or `*.versions`, which SeaweedFS takes for its own."""
+    return "/.uploads/" in f"/{key}" or ".versions/" in key
 
 
 def has_dot_segment(name: str) -> bool:

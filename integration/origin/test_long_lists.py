@@ -216,10 +216,11 @@ def test_the_trace_counts_the_age_of_a_page_from_the_start_of_its_listing(tmp_pa
 
 def test_tokens_continue_a_long_listing_of_the_default_origin(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
+        site.origin.route("n1").flaw = "lists_snapshots"
         await site.operator.reconfigure({"init_scan": {"enabled": True}})
+        await asyncio.sleep(10)  # The node tests the origin.
         await site.client.create("photos")
         hold(site, KEYS)
-        site.origin.route("n1").flaw = "lists_snapshots"
         site.origin.requests.clear()
         keys, position = await page(site)
         while position:

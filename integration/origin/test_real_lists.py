@@ -197,3 +197,29 @@ def test_a_long_list_does_not_continue_the_snapshot_of_an_earlier_list(store: An
             assert listed_through([first] * 6 + [second]) == (keys := [*keys, key])
             if mode == "shared":
                 nodes.json("origin", "detach", bucket.name)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("has_versioning", [False, True])
+def test_a_recovered_site_has_every_key_that_was_acknowledged(store: Any, has_versioning: bool, tmp_path: Path) -> None:
+    origin, keys = filled(store, ["old"]), ["old"]
+    if has_versioning:
+        with suppress(ClientError):  # Garage has no versioning.
+            origin.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+        origin.put("site/gone")
+        origin.delete_object(Key="site/gone")
+    with running(Nodes(tmp_path / "old", 1, preset=RECOVERABLE)) as old:
+        bucket = attach(old, origin, "write_through")
+        bucket.clients[0].get("old")
+        for key in ("a", "a/b", "c/d/e", "c", "gone/f", ".uploads/g", "h.versions/i", "old/j"):
+            with suppress(ClientError):
+                bucket.clients[0].put(key, key.encode())
+                keys.append(key)
+        assert {"a", "c/d/e", "gone/f"} <= set(keys)  # SeaweedFS cannot take all others.
+    place = {"origin": f"s3://{origin.bucket}/site", "endpoint": store.meta.endpoint_url}
+    access = {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET}
+    with running(Successor(tmp_path / "new", 1, preset=old.preset, environment=access, **place)) as new:
+        client = Attached(new, bucket.name, origin).clients[0]
+        assert names(client) == sorted(keys)
+        new.json("origin", "detach", bucket.name, "--objects", "fetch")
+        assert names(client) == sorted(keys) and [client.get(key) for key in keys] == [key.encode() for key in keys]

@@ -70,7 +70,7 @@ class Store:
         clock, origin = SimClock(self._loop), Origin("id", location, **known)
         self.client = OriginClient(origin, None, OriginLink(clock), cast(Transport, self), clock)
         backend = S3Bucket(origin, partial(asyncio.sleep, 0, self.client))
-        self.bucket = RemoteBucket(backend, self.client.link, OriginLimits(), clock, RealRandom())
+        self.bucket = RemoteBucket(backend, self.client.link, OriginLimits(), clock, RealRandom(), lambda: origin)
 
     def run(self, call: Awaitable[T]) -> T:
         return self._loop.run_until_complete(call)

@@ -273,7 +273,7 @@ class OriginsAdmin:
         shipping: ShippingOperations,
     ) -> None:
         self._shipping = shipping
-        self._default = caches.cache.origins.default
+        self._connections = caches.cache.origins
         self._transfers = transfers
         self._node = buckets.node
         self._attachments = attachments
@@ -282,7 +282,7 @@ class OriginsAdmin:
     @endpoint("GET", "/origins", "ListOrigins")
     async def all(self) -> list[Attachment]:
         """List the buckets that have an origin. The default origin comes first, under the bucket name `*`."""
-        default = [Attachment(ALL_BUCKETS, self._default)] if self._default else []
+        default = [Attachment(ALL_BUCKETS, self._connections.default)] if self._connections.default else []
         return default + [
             Attachment(path.removeprefix(START), origin)
             async for path, head in walk(self._node, START)
@@ -429,8 +429,8 @@ class OriginsAdmin:
 
     async def _origin_of(self, bucket: str) -> tuple[str, Origin]:
         """Return the name under which transfers know an origin, and the origin. `bucket` may be ALL_BUCKETS."""
-        if bucket == ALL_BUCKETS and self._default is not None:
-            return "", self._default
+        if bucket == ALL_BUCKETS and self._connections.default is not None:
+            return "", self._connections.default
         return bucket, (await self._attachments.get(bucket))[1]
 
     async def _ship_and_verify(self, path: str) -> ShippedResponse:

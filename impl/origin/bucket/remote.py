@@ -23,6 +23,7 @@ from impl.base.errors import (
     NotAtOrigin,
     OriginChanged,
     OriginCorrupted,
+    OriginDenied,
     OriginError,
     OriginUnavailable,
     TooLarge,
@@ -54,7 +55,10 @@ from impl.origin.bucket.interface import (
 )
 from impl.origin.bucket.native import NativeRequests, NativeVersion
 from impl.origin.bucket.retries import GuardedRequests, InDoubt, OriginLimits, RetriedRequests
+from impl.origin.bucket.unlisted import UnlistedKeys
 from impl.origin.client.link import OriginLink
+from impl.origin.definition import Origin
+from impl.protocol.cache import PageQuery
 from impl.protocol.retention import NO_LOCK, ObjectLock
 
 T = TypeVar("T")
@@ -73,11 +77,19 @@ class RemoteBucket:
     """The implementation of `OriginBucket`, which adds retries, splitting and digest checks to a backend.
 
     A body is read by requests of at most `OriginLimits.part_bytes`. A streamed read continues a broken response.
+    `current` returns the origin's latest record. If that says that the origin may hide keys, `list` adds those.
     """
 
     def __init__(
-        self, bucket: BucketBackend, link: OriginLink, limits: OriginLimits, clock: Clock, random: Random
+        self,
+        bucket: BucketBackend,
+        link: OriginLink,
+        limits: OriginLimits,
+        clock: Clock,
+        random: Random,
+        current: Callable[[], Origin] | None = None,
     ) -> None:
+        self._current = current
         self._bucket = bucket
         self._versioned = bucket if isinstance(bucket, VersionedBucket) else None
         self._limits = limits
@@ -192,7 +204,16 @@ class RemoteBucket:
                 return await self._requests.ask("list_objects", request)
 
         check_page(token, limit)
-        return await self._bucket.list_objects(prefix, token, limit, options, retried)
+        page = await self._bucket.list_objects(prefix, token, limit, options, retried)
+        if self._current is None or not (origin := self._current()).may_hide_keys:
+            return page
+        query = PageQuery(prefix, token or "", limit, options.is_grouped)
+        try:
+            return await UnlistedKeys(self, origin.location.prefix).complete(page, query, options.timeout_s)
+        except OriginDenied:
+            if origin.is_read_only:  # Its key may be limited to some folders.
+                return page
+            raise
 
     async def sample(self, prefix: str, after: str | None = None, limit: int = 1) -> OriginPage:
         check_page(after, limit)

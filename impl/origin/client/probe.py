@@ -5,6 +5,7 @@ both where it must fail and where it must succeed. The temporary objects are bel
 them, even if they cannot be deleted afterwards.
 """
 
+import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -35,12 +36,17 @@ from impl.origin.client.link import PROBE
 from impl.origin.client.listing import read_listing
 from impl.origin.client.requests import OriginRequest, check_host, content_md5, parse, text_of
 from impl.origin.client.responses import BUCKET_REGION, NOT_S3, REDIRECTS, OriginResponse
-from impl.origin.definition import RESERVED, Origin
+from impl.origin.definition import RESERVED, Nesting, Origin
 
 KEY_START: Final = RESERVED + "probes/"
 PROBE_KEY: Final = KEY_START + "condition"
 """The key of the write that tests whether an origin still takes writes."""
 _WRITES: Final = ("PutObject", "CopyObject", "CompleteMultipartUpload")
+_CANCELLED_S: Final = 2.0
+"""The time for which a cancelled test may delete its objects. A node that is stopping waits for that."""
+_BUSY: Final = (429, 502, 503, 504)
+_PAGES_MAX: Final = 6
+"""The number of responses in which a store must list the test's folder, which has at most as many keys."""
 _BODY: Final = b"probe"
 _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
 RETRY_DELAYS_S: Final = (1.0, 2.0, 4.0)
@@ -89,8 +95,8 @@ async def probe(client: OriginClient, token: str) -> Origin:
     """Test an origin with temporary objects, and return its record with the results filled in.
 
     The test shows which conditions the origin ignores or rejects, whether it treats keys as paths, how it lists them,
-    and whether its ETags are MD5s. It also sets a missing `exclusive_since_ms`. A read-only origin is only listed.
-    `token` names the temporary objects, and must be unique.
+    whether it hides any, and whether its ETags are MD5s. It also sets a missing `exclusive_since_ms`. A read-only
+    origin is only listed. `token` names the temporary objects, and must be unique.
 
     Raises:
         OriginError: The origin cannot be listed or, unless it is read-only, written.
@@ -116,7 +122,7 @@ async def probe(client: OriginClient, token: str) -> Origin:
 
 async def _tested(client: OriginClient, key: str) -> Origin:
     origin = replace(client.origin, needs_bare_etags=False)
-    trial = _Trial(dataclasses.replace(client, origin=origin), key)
+    trial, clean_up_s = _Trial(dataclasses.replace(client, origin=origin), key), None
     try:
         await trial.write()
         origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
@@ -126,13 +132,19 @@ async def _tested(client: OriginClient, key: str) -> Origin:
             origin = replace(origin, exclusive_since_ms=await trial.modified_at_ms())
         origin = replace(origin, lists_in_order=await trial.lists_in_order())
         origin = replace(origin, omits_empty_folders=await trial.omits_empty_folders())
-        origin = replace(origin, merges_slashes=not await trial.keeps_keys_apart())
+        origin = replace(origin, tested_nesting=await trial.nesting())
+        origin = replace(origin, merges_slashes=not await trial.keeps_keys_apart() or origin.nesting != "listed")
         origin = replace(origin, needs_bare_etags=await trial.needs_bare_etags())
         rejected = await trial.rejected_conditions()
         unchecked = rejected | await trial.ignored_conditions()
         return replace(origin, ignored_conditions=tuple(sorted(unchecked)), rejected_conditions=tuple(sorted(rejected)))
+    except asyncio.CancelledError:
+        clean_up_s = _CANCELLED_S
+        raise
     finally:
-        await trial.clean_up()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(clean_up_s):
+                await trial.clean_up()
 
 
 async def _unthrottled(client: OriginClient, work: Callable[[], Awaitable[T]]) -> T:
@@ -210,6 +222,22 @@ class _Trial:
             await self._delete(self._folder + "a/b")
             return await self._listed({"delimiter": "/"}) == ["a.b", "b"]
         return False
+
+    async def nesting(self) -> Nesting:
+        """Return what the origin does with a key below the object `b`. Call this after `lists_in_order`."""
+        for number in range(TRIALS_MAX):  # A store may refuse such a key with any error, even with a transient one.
+            try:
+                await self._call_once(_put(f"{self._folder}b/{number}", _BODY, self._creating))
+            except OriginError as error:
+                if not error.reply.status or isinstance(error, OriginDenied | OriginUnusable):
+                    raise
+                if number == TRIALS_MAX - 1 and error.reply.status in _BUSY:
+                    raise
+                await self._client.clock.sleep(RETRY_DELAYS_S[0])
+            else:
+                names = await self._listed({})
+                return "lost" if "b" not in names else "listed" if f"b/{number}" in names else "unlisted"
+        return "lost"
 
     async def keeps_keys_apart(self) -> bool:
         """Return whether keys that differ only as the spellings of a path do are different objects.
@@ -311,8 +339,14 @@ class _Trial:
         """Return the names in the test's folder, in the origin's order."""
         prefix = self._location.prefix + self._folder
         query = {"list-type": "2", "encoding-type": "url", "prefix": prefix, **arguments}
-        document = (await self._call(OriginRequest("GET", None, query))).document
-        return [name.removeprefix(prefix) for name in read_listing(document).names]
+        names, position = list[str](), dict[str, str]()
+        for _ in range(_PAGES_MAX):
+            listed = read_listing((await self._call(OriginRequest("GET", None, query | position))).document)
+            names += (name.removeprefix(prefix) for name in listed.names)
+            if not listed.token:
+                break
+            position = {"continuation-token": listed.token}
+        return names
 
     async def _verdict(self, operation: str, key: str, header: str, etag: str = _OTHER_ETAG) -> Verdict:
         """Send a write with the condition `header`, and return what the origin has made of it.

@@ -148,7 +148,7 @@ class Resolver:
         self._owners: dict[str, str] = {}
         self._followers: list[Callable[[str], None]] = []
         self._opened: dict[object, _Opened] = {}
-        self._origins = origins
+        self.origins = origins
         self.site = site
         self._is_leased = is_leased
         default = None if origins.default is None else self._open("", origins.default, was_there=default_was_there)
@@ -165,7 +165,7 @@ class Resolver:
         if not (bucket := self.bucket_of(path)):
             return self.default_route
         origin = origin_of(head := await self._read_bucket(BUCKETS_START + bucket))
-        self._origins.note(bucket, origin)
+        self.origins.note(bucket, origin)
         if head is None or origin is None or origin.is_shared:
             self.attached.pop(bucket, None)
             return self.default_route if origin is None else NO_ROUTE
@@ -283,17 +283,17 @@ class Resolver:
             return OriginTrouble(refusal, is_fenced=True)
         if failure := next(filter(None, (tier.fence.read_failure for tier in self.written())), None):
             return OriginTrouble(failure, is_fenced=False, is_fence_unreadable=True)
-        return OriginTrouble(reason, is_fenced=False) if (reason := self._origins.trouble()) else None
+        return OriginTrouble(reason, is_fenced=False) if (reason := self.origins.trouble()) else None
 
     def is_any_silent(self) -> bool:
         """Return whether the circuit breaker of any exclusive origin is open."""
-        return any(self._origins.link(tier.bucket or ALL_BUCKETS).breaker.is_open for tier in self.tiers())
+        return any(self.origins.link(tier.bucket or ALL_BUCKETS).breaker.is_open for tier in self.tiers())
 
     @asynccontextmanager
     async def fence_of(self, bucket: str, origin: Origin) -> AsyncIterator[OriginFence]:
         """Open an origin that is being attached or detached, and yield its fence for claiming or releasing it."""
 
-        origin_bucket = self._origins.open(bucket, lambda: origin)
+        origin_bucket = self.origins.open(bucket, lambda: origin)
         try:
             with closing(self.site.fence(origin_bucket, origin.location.prefix, may_claim=True)) as fence:
                 yield fence
@@ -310,7 +310,7 @@ class Resolver:
             return ""
         try:
             async with asyncio.timeout(outdated.MARK_S):
-                origin_bucket = await self._origins.open_former(origin)
+                origin_bucket = await self.origins.open_former(origin)
                 try:
                     await outdated.mark(origin_bucket, origin, await self.site.identity())
                 finally:
@@ -334,7 +334,7 @@ class Resolver:
         for tier in self.written():
             tier.fence.inspect()
         await asyncio.gather(*(tier.monitor.run_pass() for tier in self.tiers()))
-        await self._origins.probe_failed()
+        await self.origins.probe_failed()
 
     async def close(self) -> None:
         """Close all origins."""
@@ -389,8 +389,8 @@ class Resolver:
         def current() -> Origin:
             return self._opened[key].tier.origin if key in self._opened else origin
 
-        unguarded = self._origins.open(bucket or ALL_BUCKETS, current, was_there=was_there)
-        link = self._origins.link(bucket or ALL_BUCKETS)
+        unguarded = self.origins.open(bucket or ALL_BUCKETS, current, was_there=was_there)
+        link = self.origins.link(bucket or ALL_BUCKETS)
         # attaching has claimed the fence of a bucket's origin; nobody does that for the default origin
         fence = self.site.fence(
             unguarded,

@@ -45,6 +45,8 @@ from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.running import RunningShipments
 from impl.origin.exclusive.staging.records import StagedUpload
 from impl.origin.exclusive.staging.stager import Stager, UploadLost, needs_staging
+from impl.origin.exclusive.stores.examination import Examination
+from impl.origin.exclusive.stores.nested_keys import NestedKeys
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.versions.order import FlushAll, ShipmentOrder
 from impl.origin.exclusive.versions.store import RecordStore
@@ -137,6 +139,8 @@ class Shipper:
         kept: KeptHeads,
         totals: ShipmentTotals,
         before_removal: BeforeRemoval,
+        examination: Examination,
+        nested_keys: NestedKeys,
     ) -> None:
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
@@ -165,6 +169,8 @@ class Shipper:
         """The paths whose parts are being sent."""
         self._before_removal = before_removal
         self._totals = totals
+        self._examination = examination
+        self._nested_keys = nested_keys
 
     async def ship_in_order(self, path: str, *, trusts_record: bool = False) -> ShipResult | None:
         """Wait for the earlier writes that a path's head needs, which the schedulers ship, and then ship the head.
@@ -418,6 +424,9 @@ class Shipper:
                 raise ObjectRefused(tier.no_key(path))
             if head.size_bytes and tier.may_be_directory(path):
                 raise ObjectRefused("a key that ends with '/' may be a directory there, without a body; rename it")
+            await self._examination.require_conditions(tier)
+            if not head.deleted:
+                await self._nested_keys.before_shipment(tier, path, is_new=not probed.seen.is_present)
             upload = await self._upload_of(tier, path, head, upload)
             if (upload or _is_staged(tier, path, head)) and not (upload and upload.is_whole):
                 await self._seal(path, current, is_slow=True)

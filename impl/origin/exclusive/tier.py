@@ -51,12 +51,14 @@ OPAQUE_START: Final = SYSTEM_START + "opaque-entries/"
 """The path prefix of a register that exists once an origin's lists may differ from evicted heads. Its id follows."""
 PROBE_EVERY_S: Final = 5.0
 FEATURES_PASSES: Final = 12
-_NO_ETAG: Final = "0" * 32
+NO_ETAG: Final = "0" * 32
 """An ETag that no object has. It is well formed, since a strict store refuses any other with 400."""
+_NEEDS_CONSENT: Final = "archive needs consent"
+"""The counter that is 1 on a node which first reached its default origin with release 1.6 or later."""
 _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
 
 
-@dataclass(frozen=True)
+@dataclass
 class OriginTier:
     """An exclusive origin that a node has opened, with the mapping from the cluster's paths to its keys.
 
@@ -64,6 +66,7 @@ class OriginTier:
     """
 
     origin: Origin
+    """The origin's record. That of the default origin is replaced once it has been tested (examination.py)."""
     bucket: str
     origin_bucket: OriginBucket
     monitor: "OriginMonitor"
@@ -93,7 +96,8 @@ class OriginTier:
     @property
     def trouble(self) -> str | None:
         """The reason why nothing can be shipped to the origin, or None if no problem is known."""
-        return self.fence.refusal or self.fence.read_failure or self.monitor.link.traffic.trouble
+        own = self.fence.refusal or self.fence.read_failure or self.monitor.refusal
+        return own or self.monitor.link.traffic.trouble
 
     def sending(self, size_bytes: int, *, is_urgent: bool = False) -> AbstractAsyncContextManager[None]:
         """Return a context that waits until the link has room for an upload, and within which to send it.
@@ -110,9 +114,11 @@ class OriginTier:
 
         A list that began before the shipment may lack the object, and then relies on the register to show it
         (`Lifetime` in Lookup.tla). The result is larger unless the origin lists like S3, because a store such as MinIO
-        serves all pages of a long list from one snapshot.
+        serves all pages of a long list from one snapshot. All nodes must agree on it, so the test of the default origin
+        does not shorten it.
         """
-        return settings.lookup_lifetime_s + (0 if self.origin.lists_like_s3 else settings.request_lifetime_s)
+        is_known = self.origin.lists_like_s3 and (self.bucket or self.origin.location.endpoint_url is None)
+        return settings.lookup_lifetime_s + (0 if is_known else settings.request_lifetime_s)
 
     async def refuse_if_fenced(self) -> None:
         """Wait until the fence admits a client's write. Raises Fenced, and the other errors of `OriginFence.admit`."""
@@ -151,7 +157,7 @@ class OriginTier:
     def checks_conditions(self, operations: set[str]) -> bool:
         """Return whether the origin is known to enforce all conditions of these S3 operations, such as `PutObject`.
 
-        An origin that was not tested in advance is tested by the monitor, and only with PutObject.
+        Until an origin has been tested, only the monitor's test of PutObject counts.
         """
         if not self.origin.is_tested:
             return self.is_directory or operations <= ({PUT} if self.monitor.checks_puts else set())
@@ -419,6 +425,8 @@ class OriginMonitor:
         """Whether the origin's noncurrent versions may hold the only copies of bodies, or None until that is known."""
         self.checks_puts: bool | None = None
         """Whether `try_write` has shown that the origin enforces If-Match on a PUT, or None until that is known."""
+        self.refusal = ""
+        """The reason why this node writes nothing to an unsafe default origin, or ""."""
 
     async def run_pass(self) -> None:
         """Probe the origin if it has not responded yet or has failed since, and update its health.
@@ -469,9 +477,11 @@ class OriginMonitor:
 
         Raises OriginError if the write fails for any reason other than its condition.
         """
+        if self.refusal:
+            raise OriginUnusable(self.refusal)
         key = self._prefix + PROBE_KEY
         try:
-            await self._origin_bucket.put(key, b"", if_match=_NO_ETAG)
+            await self._origin_bucket.put(key, b"", if_match=NO_ETAG)
         except OriginChanged:
             self.checks_puts = True
             return
@@ -493,8 +503,19 @@ class OriginMonitor:
     async def record_presence(self) -> None:
         """Record durably that the origin exists, for `was_there_before`. Raises DiskFull or InternalError."""
         if not self.was_there:
+            if not self._is_directory:
+                await self._records.set_counter(_NEEDS_CONSENT, 1)
             await self._records.set_counter(self._record_key, 1)
             self.was_there = True
+
+    async def needs_consent(self) -> bool:
+        """Return whether an unsafe default origin is refused. It is not if an earlier release may have used it."""
+        return not self.was_there or bool(await self._records.counter(_NEEDS_CONSENT))
+
+    def refuse(self, reason: str) -> None:
+        """Refuse all writes to the origin from now on, and report that in its health."""
+        self.refusal = reason
+        self.link.note_writes(OriginUnusable(reason))
 
     def failed(self, error: OriginError) -> None:
         """Record that a request got no response, or that the origin refuses all requests."""

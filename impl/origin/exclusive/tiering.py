@@ -78,6 +78,8 @@ from impl.origin.exclusive.restorer import Restorer
 from impl.origin.exclusive.shipper import BeforeRemoval, Shipper
 from impl.origin.exclusive.staging.records import StagingRecords
 from impl.origin.exclusive.staging.stager import HEARTBEAT_S, Stager
+from impl.origin.exclusive.stores.examination import Examination
+from impl.origin.exclusive.stores.nested_keys import NestedKeys
 from impl.origin.exclusive.tier import PROBE_EVERY_S, OriginTier
 from impl.origin.exclusive.versions.registers import VersionBodies, VersionRegisters
 from impl.origin.exclusive.writer import OriginWriter, require_key
@@ -158,8 +160,21 @@ class Tiering(Job):
         )
         flush_all = Flusher(self.versions, self.versions.flush).flush_all
         self._barriers = barriers = Barriers(context, resolver, backlogs)
+        examination = Examination(context, resolver)
+        self._nested_keys = nested_keys = NestedKeys(context, reader, lister, examination)
         self._shipper = shipper = Shipper(
-            context, resolver, assigner, reader, stager, flush_all, barriers, kept, backlogs.totals, before_removal
+            context,
+            resolver,
+            assigner,
+            reader,
+            stager,
+            flush_all,
+            barriers,
+            kept,
+            backlogs.totals,
+            before_removal,
+            examination,
+            nested_keys,
         )
         self.refusals = refusals = OriginQuarantine(context, resolver, shipper)
         self.running = self._shipper.running
@@ -170,7 +185,7 @@ class Tiering(Job):
 
         # Evicting and restoring
         confirmation = Confirmation(context, resolver, shipper)
-        rows = RowEvictor(context, resolver, confirmation, reader, coordinator, lookup.known)
+        rows = RowEvictor(context, resolver, confirmation, reader, coordinator, lookup.known, nested_keys)
         self.limit = limit = CacheLimit(context, resolver, confirmation, rows, lister, files)
         self.bodies = ObjectBodies(settings, paged, self.conflicts, limit)
         self.restorer = restorer_with(self.bodies)
@@ -190,6 +205,7 @@ class Tiering(Job):
             BackgroundTask("staged uploads", sweep, every(clock, settings.request_lifetime_s), waits_first=True),
             BackgroundTask("kept heads", kept.sweep, every(clock, settings.request_lifetime_s), waits_first=True),
             BackgroundTask("linked bodies", linked.run_pass, every(clock, links.EVERY_S), waits_first=True),
+            *examination.tasks(),
             *limit.tasks,
         )
 
@@ -223,7 +239,7 @@ class Tiering(Job):
         """Check that a write to a path can be accepted for its origin, and wait briefly if eviction is behind.
 
         Raises:
-            KeyTooLong, InvalidArgument: The origin can never store this path.
+            KeyTooLong, InvalidArgument: The origin cannot store this path.
             Overloaded: The origin's backlog is too large, or its share of the cache is full.
             OriginReadOnly, Fenced: The cluster may not write to the origin.
         """
@@ -232,6 +248,7 @@ class Tiering(Job):
             require_key(tier, path)
         if tier is None or tier.mode_of(path) == "none":
             return
+        await self._nested_keys.check_write(tier, path)
         await self.check_backlog(path)
         if self._settings.is_cache(tier.id):
             await self.limit.admit_write(tier.id)

@@ -4,12 +4,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import InvalidArgument, KeyTooLong, OriginReadOnly
+from impl.base.errors import InvalidArgument, KeyTooLong, OriginReadOnly, OriginUnusable
 from impl.base.model import object_of
 from impl.base.requester import is_copy_target
 from impl.node.coordinator.coordinator import Chosen
 from impl.origin.bucket import labels
-from impl.origin.definition import RESERVED, is_reserved
+from impl.origin.definition import RESERVED, is_in_internal_folder, is_reserved
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.order.backlog import Backlogs
@@ -72,11 +72,14 @@ class OriginWriter:
     async def writable_route(self, path: str) -> Route:
         """Return the origins of a path that is about to be written. Every write passes here, whatever its mode is.
 
-        Raises OriginReadOnly if its origin is read-only, and the errors of `OriginFence.admit`, such as Fenced.
+        Raises OriginReadOnly if its origin is read-only, OriginUnusable if that is unsafe, and the errors of
+        `OriginFence.admit`, such as Fenced.
         """
         route = await self._resolver.route(path)
         if (tier := route.target) and tier.origin.is_read_only:
             raise OriginReadOnly(f"the origin of {tier.bucket} is read-only; nothing was written")
+        if tier and tier.monitor.refusal and tier.mode_of(path) != "none":
+            raise OriginUnusable(f"{tier.monitor.refusal}; nothing was written")
         if tier and self._resolver.is_written(tier):
             await tier.refuse_if_fenced()
         return route
@@ -126,3 +129,8 @@ def require_key(tier: OriginTier, path: str) -> None:
         raise InvalidArgument(f"{tier.no_key(path)}; nothing was written")
     if is_reserved(tier.relative_key(object_of(path))):
         raise InvalidArgument(_RESERVED_KEY)
+    if tier.origin.walks_tree and is_in_internal_folder(tier.relative_key(object_of(path))):
+        raise InvalidArgument(
+            "this path goes to an origin that takes folders named .uploads or *.versions for its own, and does not "
+            "list them: use another key; nothing was written"
+        )

@@ -358,6 +358,7 @@ class Attachments:
             ignored_conditions=(),
             rejected_conditions=(),
             merges_slashes=False,
+            tested_nesting=None,
             has_md5_etags=False,
             exclusive_since_ms=clock.now_ms() if is_new else origin.exclusive_since_ms,
         )

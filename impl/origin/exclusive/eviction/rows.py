@@ -29,6 +29,7 @@ from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.usage import heads_below
 from impl.origin.exclusive.known import KnownKeys, evicted_state
 from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.stores.nested_keys import NestedKeys
 from impl.origin.exclusive.tier import OPAQUE_START, OriginTier
 from impl.origin.exclusive.trace import LookupTrace
 from impl.protocol.lineage import is_multipart, only_creates, own_operations
@@ -57,7 +58,9 @@ class RowEvictor:
         reader: Reader,
         coordinator: Coordinator,
         known: KnownKeys,
+        nested_keys: NestedKeys,
     ) -> None:
+        self._nested_keys = nested_keys
         self._known = known
         self._context = context
         self._advanced = context.settings.advanced
@@ -258,6 +261,8 @@ class RowEvictor:
             return
         if entry and tier.bucket and not _is_listed_as(entry, head) and not is_multipart(entry.etag):
             await self._record_opaque_entries(tier)
+        if not head.deleted and not head.is_imported:
+            await self._nested_keys.before_eviction(tier, path)
         is_unchanged = partial(self._is_unchanged, path, head)
         if not (published := await self._known.record_register(tier, path, evicted_state(head, entry), is_unchanged)):
             return

@@ -247,6 +247,7 @@ def _shown(name: str, origin: Attachment) -> Document:
         "has_md5_etags": ANY,
         "lists_in_order": OneOf((None, True)),
         "omits_empty_folders": ANY,
+        "tested_nesting": OneOf((None, "listed")),
         **{
             each: OneOf((None, value)) if value == _DEFAULTS[each] else value for each, value in origin.settings.items()
         },

@@ -14,6 +14,7 @@ from unittest.mock import patch
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.bucket.interface import OriginObject
 from impl.origin.client.probe import PROBE_KEY
+from impl.origin.exclusive.tier import PROBE_EVERY_S
 from tracegen.amberio.cluster import foreign
 from tracegen.amberio.cluster.client.retrying import AS_ROOT, ORIGINS
 from tracegen.amberio.cluster.scripting import completion, expect, tagging, until, versioning
@@ -258,7 +259,7 @@ async def stopped_while_it_hangs(site: IncidentSite) -> None:
 
 async def origin_asks_for_time(site: IncidentSite) -> None:
     """A node obeys the origin's Retry-After, and ships its objects even if most write requests fail."""
-    await asyncio.sleep(1)
+    await asyncio.sleep(PROBE_EVERY_S + 1)  # The test of the origin has ended, and the next pass is not due yet.
     site.origin.faults = BucketFaults(throttle=1.0, retry_after_s=4.0)
     await site.put("a", size_bytes=3 * LARGE)
     await asyncio.sleep(3)

@@ -109,7 +109,8 @@ function settings(origin) {
 const quarantined = (nodes) => Object.entries(Object.assign({}, ...Object.values(nodes).map(({ lag }) => lag?.quarantined)));
 
 function notices({ origin, transfer, nodes, pins, shipping }) {
-  const risk = origin.accepts_ignored_conditions && "A late request may replace or delete a newer object there.";
+  const isUnchecked = origin.scope === "all" && (origin.is_tested === false || Boolean(origin.ignored_conditions?.length));
+  const risk = (origin.accepts_ignored_conditions || isUnchecked) && "A late request may replace or delete a newer object there.";
   const consequence = isShared(origin) ? "Requests with these conditions get 501." : risk;
   const done = `${counted(transfer?.objects ?? 0, "object")}, ${size(transfer?.size_bytes ?? 0)} so far`;
   return [
