@@ -54,7 +54,8 @@ class UnlistedKeys:
         """Add the objects that have notes to the origin's response to a query. The result may end earlier."""
         if not query.prefix.startswith(self._prefix) or query.prefix.startswith(self._prefix + RESERVED):
             return page
-        keys, end = await self._noted(query, page.next_token, ListOptions(timeout_s=timeout_s))
+        anew = ListOptions(lifetime_s=0, timeout_s=timeout_s)  # An earlier listing may lack a note that the page needs.
+        keys, end = await self._noted(query, page.next_token, anew)
         names: dict[str, OriginEntry | None] = {entry.key: entry for entry in page.objects}
         names |= dict.fromkeys(page.folders)
         for first in range(0, len(keys), CONCURRENCY):

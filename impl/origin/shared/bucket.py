@@ -7,7 +7,6 @@ plain PUT is acknowledged before that HEAD, because its request says enough to s
 
 import asyncio
 import math
-import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, aclosing, suppress
 from functools import partial
@@ -33,7 +32,7 @@ from impl.origin.client.listing import NAMES_MAX
 from impl.origin.client.requests import SSE, OriginRequest, text_of
 from impl.origin.client.responses import OriginResponse
 from impl.origin.connections import Origins
-from impl.origin.definition import Origin
+from impl.origin.definition import Origin, is_in_internal_folder
 from impl.origin.index.index import Exchange, Index
 from impl.origin.pages.calls import STRAGGLER_S, CacheStatus, Found, Key, Lookup, MaxAges, Refresh, Wanted
 from impl.origin.pages.pages import Pages
@@ -45,8 +44,6 @@ from impl.protocol.key_ranges import KeyRange, only
 
 SEARCHED_FOLDERS_MAX: Final = 16
 """The most folders above a key that a read looks up in the index. A deeper key counts as possibly hidden."""
-_UNLISTED_FOLDER: Final = re.compile(r"(^|/)\.uploads/|\.versions/")
-"""The folders that SeaweedFS leaves out of its lists."""
 _ABOUT_OBJECT: Final = (404, 405, 409, 412, 416)
 """The HTTP error statuses that reveal something about a key's state. A read of a delete marker gets 405."""
 
@@ -288,7 +285,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
         """
         if not self.origin.merges_slashes:
             return False
-        if key.count("/") > SEARCHED_FOLDERS_MAX or _UNLISTED_FOLDER.search(key):
+        if key.count("/") > SEARCHED_FOLDERS_MAX or is_in_internal_folder(key):
             return True
         while key := key.rpartition("/")[0]:
             if (above := await self.index.get(self._key(key), ANY_AGE)) is None:
