@@ -372,7 +372,8 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
         attributes: The metadata that an API stores with the body.
         version: The id of the current version.
         older: The earlier versions that the head contains, oldest first.
-        is_imported: Whether the body is at the origin, where a lookup has found it. `body` may cache a small one.
+        is_imported: Whether the body is at the origin, where a lookup has found it. Before release 1.6, a read
+            also put a small body into `body`.
         origin: The id of the origin to which the head is shipped, and which may have the only copy of the body, or ""
             for none. An object changes its origin only with a new generation, so `Register.archived` is unambiguous.
         origin_etag: The origin's ETag of the one object from another writer that shipments may replace (`Admit` in

@@ -91,7 +91,7 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     origins = Mock(default=Origin("o", Location(prefix=PREFIX, directory="/any"), scope="all", mode="none"))
     origins.open().guarded.return_value = of.origin_bucket
     resolver = Resolver(context, origins, registers.head, Mock(), lambda _: False, default_was_there=True)
-    importer = Importer(context, resolver, registers, registers, Mock())
+    importer = Importer(context, resolver, registers, registers, Mock(), Mock())
     lookup = Lookup(context, resolver, registers, registers, Mock(), importer, KnownKeys(Mock()))
     overlay = Overlay(context, resolver, lookup, registers)
     paths, after = list[str](), None

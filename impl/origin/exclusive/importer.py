@@ -39,9 +39,11 @@ from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import PAGE_MAX, OriginObject
 from impl.origin.bucket.records import Record
 from impl.origin.bucket.signatures import needs_signature
+from impl.origin.exclusive.fetcher import body_at
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginTier
+from impl.origin.pages.pages import Pages
 from impl.origin.validation import TAGS_LOST, is_etag, is_time, valid_attributes, valid_content_type
 from impl.protocol import versions
 from impl.protocol.operations import Condition, Import, Mark, Put, Restored, Write, with_terms
@@ -78,8 +80,15 @@ class Importer:
     """
 
     def __init__(
-        self, context: NodeContext, resolver: Resolver, reader: Reader, coordinator: Coordinator, uploads: Uploads
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        reader: Reader,
+        coordinator: Coordinator,
+        uploads: Uploads,
+        pages: Pages,
     ) -> None:
+        self._pages = pages
         self._context = context
         self._clock = context.clock
         self._id_base = context.settings.site.id_base
@@ -156,7 +165,7 @@ class Importer:
     async def import_record(self, tier: OriginTier, key: str, *, with_body: bool) -> str:
         """Create the register for the version record at an origin's key, unless the register exists.
 
-        If `with_body` is true, a small body in the record is stored in the register too.
+        If `with_body` is true, a small body in the record goes to the page cache.
 
         Returns:
             The path of the version's object, or "" if the record is gone or is not to be imported.
@@ -186,7 +195,9 @@ class Importer:
         genuine = await site.authenticated(name, record, record.signature, about.modified_at_ms, is_own=True)
         attributes = valid_attributes(genuine)
         record = replace(record, content_type=valid_content_type(record.content_type), attributes=attributes)
-        change = _import_of(record, body if (with_body and body) or not record.digests else None)
+        if with_body and body:
+            await self._pages.put(body_at(tier, name, record.name, len(body), is_labelled=True), 0, body)
+        change = _import_of(record, None if record.digests else body)
         try:
             await self._coordinator.run(name, with_terms(change, origin=tier.id, origin_etag=about.etag), until_s)
         except LookupExpired:

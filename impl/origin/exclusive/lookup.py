@@ -5,6 +5,8 @@ happened since the origin was asked. But a register outlasts the last change of 
 lifetime. So a response is still true if, less than that after the request began, the path is found without a register.
 An absence that the index shows (known.py) counts like a response.
 
+An import has only metadata. The bytes that come with a lookup go to the page cache, which keeps a single copy of them.
+
 A plain PUT looks nothing up: its shipment finds out what it replaces. A foreign object is admitted (Tiering.tla) only
 by a client's read or copy, or by a change that refers to it. Any other lookup, as for a quota, imports it as unread.
 """
@@ -382,13 +384,11 @@ class Lookup:
         if change is not None:  # The head comes from records, which Lookup.tla does not have.
             asked = Asked(asked.at_s)
         elif about is not None and plain is not None:
-            is_paged = not admits or about.size_bytes > INLINE_BODY_BYTES_MAX or labels.ENCRYPTED in about.metadata
-            if body is not None and is_paged:  # Only a client's read puts a body into the register.
+            if body:
                 await self._pages.put(
                     body_at(tier, path, about.etag, plain.stored_bytes), 0, body[: plain.stored_bytes]
                 )
-                body = None
-            change = with_terms(_import_of(plain, body, is_theirs), is_blind=is_theirs and not admits)
+            change = with_terms(_import_of(plain, is_theirs), is_blind=is_theirs and not admits)
         if change is None:
             self._note_missing(source, path, asked)
             return
@@ -436,13 +436,12 @@ class Lookup:
         return source is not None and source.id == tier.id
 
 
-def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> Write:
+def _import_of(plain: labels.Imported, is_theirs: bool) -> Write:
     return Import(
         etag=plain.etag,
         size_bytes=plain.size_bytes,
         content_type=plain.content_type,
         updated_at_ms=plain.updated_at_ms,
-        body=body,
         attributes=with_attribute(plain.attributes, FOREIGN, "true" if is_theirs else ""),
     )
 

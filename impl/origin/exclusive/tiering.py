@@ -140,7 +140,7 @@ class Tiering(Job):
         self._backlogs, self._totals = backlogs, backlogs.totals
 
         # Reading and writing registers
-        importer = Importer(context, resolver, reader, coordinator, uploads)
+        importer = Importer(context, resolver, reader, coordinator, uploads, pages)
         self.lookup = lookup = Lookup(context, resolver, reader, coordinator, pages, importer, KnownKeys(index))
         self.overlay = Overlay(context, resolver, lookup, lister)
         self.discovery = Discovery(context, resolver.default, reader, coordinator)
