@@ -298,7 +298,8 @@ class Node:
             after: The path after which the page begins, or None for the first page.
             include_deleted: If true, deleted paths are included.
             with_older: If true, heads include older versions, and deleted paths are included if they have versions.
-            is_abridged: If true, the store may omit all but the ETag, the size and the time of each head.
+            is_abridged: If true, an object that only an origin has may be listed with just its ETag, size, time and
+                storage class, which saves importing it.
 
         Raises:
             InvalidArgument: `limit` is not between 1 and LIST_LIMIT_MAX.

@@ -13,6 +13,7 @@ Place = Annotated[str, Meta(description="the offset of a page and a digest of it
 Awaited = Annotated[int, Meta(description="the lowest rank to wait for: 2 for overwrites, 3 for new keys")]
 Source = Literal["origin", "peer", "list", "index"]
 Published = Literal["object", "missing", "unknown", "no_index"]
+"""The states that an eviction can publish. Only releases before 1.6 have `no_index`, for the default origin."""
 
 
 class _Event(msgspec.Struct, frozen=True, tag=True, tag_field="event", kw_only=True):

@@ -140,7 +140,7 @@ def test_a_write_destroys_no_unread_object_that_has_appeared_since_attaching(
     for name, write in writes.items():
         for key in (f"{name}-unread", f"{name}-read"):
             bucket.origin.put(key, THEIRS)
-        client.list_object_versions(Prefix=f"{name}-read")  # imports it unread
+        nodes.request(f"GET /_/api/v1/blobs?prefix={bucket.name}/{name}-read")  # imports it unread
         client.head_object(Key=f"{name}-read")
         moto.trouble = lambda _: "fail" if during == "outage" else None
         write(f"{name}-before")

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
@@ -92,7 +92,7 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     origins.open().guarded.return_value = of.origin_bucket
     resolver = Resolver(context, origins, registers.head, Mock(), lambda _: False, default_was_there=True)
     importer = Importer(context, resolver, registers, registers, Mock(), Mock())
-    lookup = Lookup(context, resolver, registers, registers, Mock(), importer, KnownKeys(Mock()))
+    lookup = Lookup(context, resolver, registers, registers, Mock(), importer, KnownKeys(AsyncMock(), AsyncMock()))
     overlay = Overlay(context, resolver, lookup, registers)
     paths, after = list[str](), None
     while page := await overlay.page("", 7, after, False, False, False):

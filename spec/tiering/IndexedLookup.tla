@@ -1,6 +1,6 @@
 ---------------------------- MODULE IndexedLookup -----------------------------
 (*****************************************************************************)
-(* One path of a bucket whose exclusive origin has an index (Cache).  The    *)
+(* One path at an exclusive origin, which has an index (Cache).  The         *)
 (* index describes the origin, and the register overlays both.  Shipments do *)
 (* not update the index, so it may be wrong while the path has a register.   *)
 (*                                                                           *)
@@ -70,6 +70,15 @@ ForgetPublished(p) ==
     /\ Forget
     /\ UNCHANGED indexVars
 
+(* While the default origin has no lookups, no node uses its index, and       *)
+(* registers are forgotten unpublished.  The change of the settings therefore *)
+(* ends the index's term.  Here both happen in one step.                      *)
+ForgetWithoutIndex ==
+    /\ \A p \in Publisher : exchange[p] = Idle
+    /\ \A n \in Node : current[n] = {}
+    /\ Forget /\ index' = None
+    /\ UNCHANGED <<exchange, current>>
+
 (* The entry is evicted, invalidated or too old. *)
 DropEntry ==
     /\ index' = None
@@ -98,7 +107,7 @@ AskOrigin(n) ==
 
 IndexedNext ==
     \/ (Tick \/ Ship \/ \E n \in Node : Import(n) \/ Answer(n)) /\ UNCHANGED indexVars
-    \/ DropEntry
+    \/ DropEntry \/ ForgetWithoutIndex
     \/ \E value \in Value : IndexedWrite(value)
     \/ \E p \in Publisher : Note(p) \/ Observe(p) \/ Confirm(p) \/ Publish(p) \/ ForgetPublished(p)
     \/ \E n \in Node : FindNoRegister(n) \/ ReadIndex(n) \/ AskOrigin(n)

@@ -14,6 +14,7 @@ from impl.base.model import LOGS_START
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
+from impl.origin.exclusive.opaque import RECORDS_OPAQUE
 from impl.origin.exclusive.tier import DISCOVERED_START, OriginTier
 from impl.origin.interface import DiscoveryState
 from impl.protocol.operations import Condition, Put
@@ -101,7 +102,7 @@ class Discovery:
         change = Put(
             write_id=self._context.random.token(),
             condition=Condition("absent"),
-            etag="discovered",
+            etag=RECORDS_OPAQUE,
             updated_at_ms=max(self._context.clock.now_ms(), not_before_ms),
             body=b"",
         )

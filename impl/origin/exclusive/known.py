@@ -1,8 +1,10 @@
-"""What the index knows of the keys at a bucket's own exclusive origin. Spec: IndexedLookup.tla.
+"""What the index knows of the keys at an exclusive origin. Spec: IndexedLookup.tla.
 
 The index describes the origin, and the registers overlay it. Shipments do not update the index. Instead, a register's
 state is published before the register is forgotten. For a path without a register, the index therefore has all of the
 cluster's own writes at any age, provided that the register is read *before* the index.
+
+The index has an origin's keys without its prefix. Those of the default origin are therefore whole paths, `BUCKET/KEY`.
 
 The TTL only decides when to look for the objects of other writers. An expired entry is still used if the origin is
 unavailable. Except for warming, the index is optional, so its errors merely send a request to the origin.
@@ -21,9 +23,10 @@ from impl.base.model import Head, attribute
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import STORAGE_CLASS, attributes_in
 from impl.origin.bucket.interface import OriginEntry
+from impl.origin.exclusive.index_settings import IndexSettings
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tier import OriginTier
-from impl.origin.index.index import Exchange, Index
+from impl.origin.index.index import Exchange, Index, Purpose
 from impl.origin.pages.calls import Key
 from impl.protocol.cache import ANY_AGE, Description, ListStart, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, below, only
@@ -76,32 +79,42 @@ def ttl_s(tier: OriginTier) -> float:
     return tier.origin.ttl_s if (max_age_s := requested_max_age_s()) is None else min(max_age_s, tier.origin.ttl_s)
 
 
+def path_start(tier: OriginTier) -> str:
+    """Return the text that precedes a key of the index in its path: `BUCKET/`, or "" for the default origin."""
+    return tier.bucket and f"{tier.bucket}/"
+
+
 class KnownKeys:
     """The component that reads and updates the index for exclusive origins, in terms of the cluster's paths."""
 
-    def __init__(self, index: Index) -> None:
+    def __init__(self, index: Index, settings: IndexSettings) -> None:
         self._index = index
+        self.settings = settings
         self._refreshes: set[asyncio.Task[object]] = set()
 
     def tier_of(self, route: Route) -> OriginTier | None:
-        """Return the origin whose index may answer for a route, or None for the default origin, a move or a detach."""
-        return route.lookup if route.lookup and route.lookup.bucket and route.former is None else None
+        """Return the origin whose index may answer for a route, or None. There is none during a move or a detach."""
+        return route.lookup if route.former is None else None
 
     async def absence(self, tier: OriginTier, path: str) -> tuple[bool, bool]:
         """Return whether the index shows that a path has no object, and whether the origin should be asked first.
 
         A store that keeps keys as files may omit `a/b` from its lists, so they prove an absence only in an outage.
+        An untested origin outside AWS may be such a store.
         """
         with suppress(AmberioError):
+            await self._confirm(tier)
             found = await self._index.get(Key(tier.bucket, tier.id, key := tier.relative_key(path)), ANY_AGE)
             if found and found.description.etag is None:
-                may_be_hidden = tier.origin.merges_slashes and "/" in key and found.description.labels != EXACT
+                keeps_files = tier.origin.merges_slashes or not (tier.origin.is_tested or tier.origin.lists_like_s3)
+                may_be_hidden = keeps_files and "/" in key and found.description.labels != EXACT
                 return True, (may_be_hidden or found.age_s >= ttl_s(tier)) and not _is_down(tier)
         return False, True
 
     async def page(self, tier: OriginTier, query: PageQuery) -> tuple[OriginRange | None, bool]:
         """Return a page from the index or None, and whether the origin should be asked first."""
         with suppress(AmberioError):
+            await self._confirm(tier)
             if page := await self._index.page(tier.id, query, ANY_AGE):
                 return _range_of(tier, page), page.age_s >= ttl_s(tier) and not _is_down(tier)
         return None, True
@@ -135,7 +148,7 @@ class KnownKeys:
         Errors of the index propagate only if `must_publish` is true.
         """
         keys = below(query.prefix)
-        exchange = await (self._index.note(tier.id, [keys]) if must_publish else self._try_note(tier, keys))
+        exchange = await (self._note(tier, keys) if must_publish else self._try_note(tier, keys))
         page, found = await _page_of(tier, ask, query, exchange)
         publish = self._index.publish if must_publish else self._try_publish
         if exchange and await publish(*self._observed(exchange, query, page, found)):
@@ -145,7 +158,7 @@ class KnownKeys:
 
     async def refresh_page(self, tier: OriginTier, query: PageQuery, ask: ListOrigin) -> Page:
         """List a page at the origin for the index, and return it. No client may see the result. Raises AmberioError."""
-        exchange = await self._index.note(tier.id, [below(query.prefix)], "background")
+        exchange = await self._note(tier, below(query.prefix), "background")
         page, found = await _page_of(tier, ask, query, exchange)
         await self._index.publish(*self._observed(exchange, query, page, found))
         return page
@@ -164,9 +177,7 @@ class KnownKeys:
         Raises:
             AmberioError: The state may not be published, so the register must stay.
         """
-        if not tier.bucket:
-            return "no_index"
-        exchange = await self._index.note(tier.id, [only(key := tier.relative_key(path))])
+        exchange = await self._note(tier, only(key := tier.relative_key(path)))
         if not await confirm():
             return None
         await self._index.publish(exchange, Observation.of_keys({key: state}))
@@ -185,9 +196,17 @@ class KnownKeys:
         seen = replace(page.observation(query) if found.proves_absence else page.presences(), is_exclusive=True)
         return self._index.continued(exchange, found.start or exchange.start, query), seen
 
+    async def _confirm(self, tier: OriginTier) -> None:
+        if not tier.bucket:
+            await self.settings.confirm()
+
+    async def _note(self, tier: OriginTier, keys: KeyRange, purpose: Purpose = "read") -> Exchange:
+        await self._confirm(tier)
+        return await self._index.note(tier.id, [keys], purpose)
+
     async def _try_note(self, tier: OriginTier, keys: KeyRange) -> Exchange | None:
         with suppress(AmberioError):
-            return await self._index.note(tier.id, [keys]) if tier.bucket else None
+            return await self._note(tier, keys)
         return None
 
     async def _try_publish(self, exchange: Exchange | None, seen: Observation) -> bool:
@@ -218,7 +237,7 @@ def _label(storage_class: str) -> str:
 async def _page_of(
     tier: OriginTier, ask: ListOrigin, query: PageQuery, exchange: Exchange | None
 ) -> tuple[Page, OriginRange]:
-    start = f"{tier.bucket}/"
+    start = path_start(tier)
     after = start + query.after if query.after else None
     found = await ask(start + query.prefix, query.limit, after, query.is_grouped, exchange and exchange.start)
     objects = {
@@ -233,7 +252,7 @@ async def _page_of(
 
 
 def _range_of(tier: OriginTier, page: Page) -> OriginRange:
-    start = f"{tier.bucket}/"
+    start = path_start(tier)
     entries = {start + key: _entry(tier.prefix + key, each) for key, each in page.objects.items()}
     entries |= {start + folder: FolderEntry.of(tier.prefix + folder) for folder in page.folders}
     return OriginRange(entries, page.next_after and start + page.next_after)

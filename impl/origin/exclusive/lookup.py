@@ -36,6 +36,7 @@ from impl.base.model import (
 )
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import current_read, is_copy_source, note_miss
+from impl.config.tiers import DEFAULT_START
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
@@ -195,8 +196,9 @@ class Lookup:
         """Return whether a tombstone may be collected without a later lookup bringing its object back.
 
         The result is true for a tombstone that is shipped to the origin, because it is collected only once it is
-        finalized there (impl/protocol/garbage.py). The index must learn of the deletion first, and `confirm` returns
-        whether the tombstone is still the latest head. Raises AmberioError if the result is unknown.
+        finalized there (impl/protocol/garbage.py). Any other stays while the origin has the object. The index must
+        learn of the deletion first, and `confirm` returns whether the tombstone is still the latest head. Raises
+        AmberioError if the result is unknown.
         """
         if present(tombstone.head) is None:
             return True
@@ -204,11 +206,12 @@ class Lookup:
         if route.former is not None:
             return False
         tier = route.lookup
+        if tier is None and (route.target or tombstone.origin.startswith(DEFAULT_START)):
+            await self.known.settings.confirm()
         if tier is None or not decides(route, tombstone.head) or not self.may_have(tier, path):
             return True
-        if tier.id == tombstone.origin:
-            return await self.known.record_register(tier, path, MISSING, confirm) is not None
-        return not tier.monitor.has_failed and await _ask(tier, path, 0) is None
+        is_gone = tier.id == tombstone.origin or (not tier.monitor.has_failed and await _ask(tier, path, 0) is None)
+        return is_gone and await self.known.record_register(tier, path, MISSING, confirm) is not None
 
     def too_slow(self, path: str) -> OriginUnavailable:
         """Return the error for a path or prefix whose origin responds so slowly that its responses expire."""

@@ -9,9 +9,7 @@ A list with the delimiter `/` passes it on to the origin, and then handles each 
 it has a live register. If it has no register at all, the origin's common prefix counts like an entry. If it has only
 tombstones, they may hide all of the origin's objects, so that folder is listed key by key.
 
-An entry need not have the ETag and size of the head that was evicted, so some are looked up: those of multipart uploads
-that the cluster may have shipped, and all that it may have shipped once an entry of another kind differs, as with
-encryption. The evictor records that beforehand (eviction/rows.py), and a list reads it after the registers.
+An entry need not have the ETag and size that clients have seen, so some are looked up (opaque.py).
 """
 
 import asyncio
@@ -47,14 +45,14 @@ from impl.node.store import ListQuery
 from impl.origin.bucket.interface import DEFAULT_OPTIONS, PAGE_MAX, ListOptions, OriginEntry
 from impl.origin.client.listing import REQUESTS_PER_PAGE_MAX
 from impl.origin.definition import origin_of
-from impl.origin.exclusive.known import EvictedEntry, FolderEntry, OriginRange, ttl_s
+from impl.origin.exclusive.known import EvictedEntry, FolderEntry, OriginRange, path_start, ttl_s
 from impl.origin.exclusive.lookup import Lookup, decides
+from impl.origin.exclusive.opaque import Opacities, Opacity
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.trace import Asked, LookupTrace
 from impl.protocol.cache import ListStart, PageQuery
 from impl.protocol.key_ranges import END
-from impl.protocol.lineage import is_multipart
 
 LIST_S: Final = 30.0
 """The timeout for one response to a list, including all retries. AWS's clients give up after a minute."""
@@ -81,6 +79,7 @@ class Overlay:
         self._resolver = resolver
         self._lookup = lookup
         self._lister = lister
+        self._opacities = Opacities(context, lister)
 
     async def page(
         self,
@@ -97,12 +96,12 @@ class Overlay:
 
         Returns None if no origin contributes to the prefix. The caller then lists the registers alone.
 
-        Listed objects without a register are imported. If `is_abridged` is true, most objects of a bucket's own origin
-        are not: their heads have the generation 0, and only the properties that the origin lists.
+        Listed objects without a register are imported. If `is_abridged` is true, most are not: their heads have the
+        generation 0, and only the properties that the origin lists.
 
         If `uses_index` is true, the page may lack recent objects of other writers. It must be false for a list on which
         a decision to delete something rests. Outside a GET, such a list serves to fill the index, and fails if it
-        cannot.
+        cannot. Any other abridged list of a client is published too, so that a key which it shows is no longer missing.
 
         Raises:
             NoQuorum, OriginError: The registers, or an origin, cannot be listed.
@@ -115,20 +114,34 @@ class Overlay:
             return None
         for tier in sources if with_older else ():
             await self._lookup.importer.await_all(tier)
-        list_range = partial(self._indexed_range if uses_index else self._range, sources, prefix, with_older)
+        list_range = partial(self._range, sources, prefix, with_older)
+        if uses_index or (is_abridged and current_read()):
+            list_range = partial(self._indexed_range, sources, prefix, with_older, reads_index=uses_index)
         return await self._merged(list_range, ListQuery(prefix, limit, after, include_deleted, with_older, is_abridged))
 
     async def grouped_page(self, prefix: str, limit: int, after: str | None) -> Listing | None:
         """Return a page for ListObjects with the delimiter `/`, in which the path of a folder represents its objects.
 
-        Returns None unless the prefix has exactly one origin, and that origin `lists_exact_folders`. The errors are
+        Returns None unless the prefix has exactly one origin, and that origin `lists_exact_folders`. The default origin
+        of a recovered site does not qualify, because all objects of a folder may be hidden or stale. The errors are
         those of `page`.
         """
         tier = self._lookup.known.tier_of(await self._resolver.route(prefix))
-        if tier is None or not tier.origin.lists_exact_folders:
+        if tier is None or not tier.origin.lists_exact_folders or (self._settings.site.epoch and not tier.bucket):
             return None
         query = ListQuery(prefix, limit, after, is_abridged=True)
         return await self._merged(partial(self._grouped_range, await self._sources(prefix), prefix), query)
+
+    async def confirm_empty(self, tier: OriginTier, prefix: str) -> bool:
+        """Return whether an origin has no object below a path prefix, and if so, publish that in its index.
+
+        Call this before a bucket leaves the default origin, because the bucket's tombstones are then collected without
+        that index. Raises OriginError, and the errors of the index.
+        """
+        if (await tier.origin_bucket.sample(tier.key_of(prefix))).objects:
+            return False
+        query, ask = PageQuery(tier.relative_key(prefix), "", 1), partial(list_entries, tier)
+        return not (await self._lookup.known.record_page(tier, query, ask, must_publish=True)).entries
 
     async def _merged(self, list_range: Callable[[int, str | None], Awaitable[_Range]], query: ListQuery) -> Listing:
         """Fill a page from successive ranges. `list_range` takes a number of rows, and the path to begin after."""
@@ -196,17 +209,21 @@ class Overlay:
         *,
         is_grouped: bool = False,
         renews: bool = True,
+        reads_index: bool = True,
     ) -> _Range:
         """Return the same as `_range`, but from the index if possible (spec: ReadIndex of IndexedLookup.tla).
 
-        If `renews` is false, the index is used even if its entries have expired.
+        If `renews` is false, the index is used even if its entries have expired. If `reads_index` is false, the origin
+        is always asked, and its page is published.
         """
         ask_origin = partial(self._range, sources, prefix, with_older, rows, after, is_read=current_read() is not None)
         known = self._lookup.known
         tier = known.tier_of(route := await self._resolver.route(prefix))
-        if tier is None or sources != [tier] or not (after or prefix).startswith(f"{tier.bucket}/"):
+        if tier is None or sources != [tier] or not (after or prefix).startswith(path_start(tier)):
             return await ask_origin()
         query = PageQuery(tier.relative_key(prefix), tier.relative_key(after or ""), rows, is_grouped)
+        if not reads_index:
+            return await ask_origin(query)
         own = await self._registers(prefix, rows, after, with_older, is_grouped)
         found, is_due = await known.page(tier, query)
         if found is None:
@@ -232,7 +249,7 @@ class Overlay:
 
         If the index's `query` for this page is given, the origin's response is published.
 
-        `is_read` is true for a client's ListObjects, which only needs the page. It may jump (`ListOptions`), and
+        `is_read` is true for a client's S3 list, which only needs the page. It may jump (`ListOptions`), and
         ignores errors of the index. Warming does neither, because the page would not be cached.
         """
         responses: list[tuple[OriginTier, Asked, float]] = []
@@ -312,7 +329,7 @@ class Overlay:
         site, since_ms = self._settings.site, tier.origin.exclusive_since_ms
         return since_ms < entry.modified_at_ms and site.may_precede(entry.modified_at_ms)
 
-    async def _needs_lookup(self, tier: OriginTier, path: str, entry: OriginEntry, opaque: set[str]) -> bool:
+    async def _needs_lookup(self, tier: OriginTier, path: str, entry: OriginEntry, opacity: Opacity) -> bool:
         """Return whether a listed entry may differ from the object that clients should see, and so needs a lookup.
 
         All entries do if a site was lost during a move, because it may also have deleted objects that it had not
@@ -320,22 +337,23 @@ class Overlay:
         """
         if isinstance(entry, EvictedEntry | FolderEntry):
             return False
-        if self._may_be_inherited(tier, entry):
-            return True
-        if tier.may_be_own(entry.modified_at_ms) and (is_multipart(entry.etag) or tier.id in opaque):
+        if opacity.covers(entry) or self._may_be_inherited(tier, entry):
             return True
         return bool(self._settings.site.epoch) and (await self._resolver.route(path)).inherited is not None
 
     async def _heads(self, entries: Entries, is_abridged: bool) -> dict[str, Head]:
         """Return the heads of these entries. A path that was deleted since it was listed may have a tombstone."""
         own = {
-            tier.id: tier for tier, entry in entries.values() if tier.bucket and tier.may_be_own(entry.modified_at_ms)
+            tier.id: tier for tier, entry in entries.values() if is_abridged and tier.may_be_own(entry.modified_at_ms)
         }
-        opaque = {each for each, tier in own.items() if is_abridged and await self._lookup.has_opaque_entries(tier)}
+        opacities = {
+            each: await self._opacities.of(tier, await self._lookup.has_opaque_entries(tier))
+            for each, tier in own.items()
+        }
         heads = {
             path: _abridged(entry)
             for path, (tier, entry) in entries.items()
-            if is_abridged and tier.bucket and not await self._needs_lookup(tier, path, entry, opaque)
+            if is_abridged and not await self._needs_lookup(tier, path, entry, opacities.get(tier.id, Opacity()))
         }
         left, size = [path for path in entries if path not in heads], self._settings.advanced.job_concurrency
         for first in range(0, len(left), size):
@@ -385,7 +403,7 @@ async def list_entries(
         OriginError: A request has failed, or has had no response within LIST_S.
         InvalidArgument: The origin refuses the prefix.
     """
-    start = f"{tier.bucket}/" if tier.bucket else ""
+    start = path_start(tier)
     prefix = max(prefix, start, key=len)
     if after is not None and not after.startswith(prefix):
         if after > prefix:

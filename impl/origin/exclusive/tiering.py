@@ -63,6 +63,7 @@ from impl.origin.exclusive.eviction.limit import CacheLimit
 from impl.origin.exclusive.eviction.rows import RowEvictor
 from impl.origin.exclusive.fetcher import Fetcher
 from impl.origin.exclusive.importer import Importer
+from impl.origin.exclusive.index_settings import IndexSettings
 from impl.origin.exclusive.known import KnownKeys
 from impl.origin.exclusive.lanes import Lanes
 from impl.origin.exclusive.lookup import Lookup
@@ -141,7 +142,9 @@ class Tiering(Job):
 
         # Reading and writing registers
         importer = Importer(context, resolver, reader, coordinator, uploads, pages)
-        self.lookup = lookup = Lookup(context, resolver, reader, coordinator, pages, importer, KnownKeys(index))
+        default = resolver.default.origin if resolver.default else None
+        known = KnownKeys(index, IndexSettings(context, default, index, reader, coordinator))
+        self.lookup = lookup = Lookup(context, resolver, reader, coordinator, pages, importer, known)
         self.overlay = Overlay(context, resolver, lookup, lister)
         self.discovery = Discovery(context, resolver.default, reader, coordinator)
         self.assigner = assigner = Assigner(context, resolver, reader, coordinator, uploads, fetcher)

@@ -63,6 +63,7 @@ NOT_SAVED: Final = {
     SYSTEM_START + "imported/": "the same",
     SYSTEM_START + "needs-origin/": "a recovered site always needs its origin",
     SYSTEM_START + "opaque-entries/": "a recovered site looks up all that its predecessor has shipped",
+    SYSTEM_START + "index-settings": "a recovered site begins with an empty index",
     SYSTEM_START + "import-keys": "the canary is saved",
 }
 """The path prefixes that are left out of the checkpoint, each with the reason."""

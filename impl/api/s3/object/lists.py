@@ -211,7 +211,7 @@ def _heads(call: S3Call) -> listing.PageSource[Head]:
     async def source(prefix: str, after: str | None, limit: int) -> SourcePage[Head]:
         above = None if after is None else start + after
         paths = min(limit, call.node.advanced.versions_page_paths)
-        page = await call.node.list(start + prefix, paths, above, False, with_older=True)
+        page = await call.node.list(start + prefix, paths, above, False, with_older=True, is_abridged=True)
         items = [(path[len(start) :], head) for path, head in page.items]
         return SourcePage(items, None if page.next_after is None else page.next_after[len(start) :])
 

@@ -259,8 +259,8 @@ class RowEvictor:
             return
         if entry and self._resolver.is_pinned(path):  # The route may have shown a new pin.
             return
-        if entry and tier.bucket and not _is_listed_as(entry, head) and not is_multipart(entry.etag):
-            await self._record_opaque_entries(tier)
+        if entry and not _is_listed_as(entry, head):
+            await self._record_opaque_entry(tier, entry)
         if not head.deleted and not head.is_imported:
             await self._nested_keys.before_eviction(tier, path)
         is_unchanged = partial(self._is_unchanged, path, head)
@@ -279,7 +279,10 @@ class RowEvictor:
     async def _is_unchanged(self, path: str, head: Head) -> bool:
         return _identity(await self._reader.head(path)) == _identity(head)
 
-    async def _record_opaque_entries(self, tier: OriginTier) -> None:
+    async def _record_opaque_entry(self, tier: OriginTier, entry: OriginEntry) -> None:
+        """Ensure that lists look up an entry which differs from its head (opaque.py)."""
+        if is_multipart(entry.etag) and 0 < await tier.exclusive_since_ms(self._reader) < entry.modified_at_ms:
+            return
         if not await tier.has_opaque_entries(self._reader):
             write_id, now_ms = self._context.random.token(), self._context.clock.now_ms()
             put = Put(write_id, Condition("absent"), etag="opaque", updated_at_ms=now_ms, body=b"")

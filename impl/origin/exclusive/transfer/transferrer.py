@@ -104,7 +104,7 @@ class Transferrer:
         """Return whether lookups at the default origin would find any object of a bucket. Raises OriginError."""
         if (tier := self.resolver.default_route.lookup) is None:
             return False
-        return bool((await tier.origin_bucket.sample(tier.key_of(f"{bucket}/"))).objects)
+        return not await self._tiering.overlay.confirm_empty(tier, f"{bucket}/")
 
     async def why_late(self) -> str | None:
         """Return why a late request may still undo a shipment, or None if none can."""
