@@ -34,7 +34,7 @@ from impl.origin.pages.ranges import Ranges
 from impl.origin.pages.written import ProvisionalItems, WrittenPages
 from impl.origin.shared.bookmarks import BookmarkSeal
 from impl.origin.shared.bucket import SharedBucket
-from impl.origin.shared.lookups import Lookups
+from impl.origin.shared.descriptions import Descriptions
 from impl.origin.shared.misses import Misses, body_of
 from impl.origin.turns import Turns
 from impl.storage.layout import cache_file, delete_cache
@@ -77,11 +77,13 @@ class Cache(Job):
         self.index = Index(Terms(context, registers), self._calls, trace, context.random)
         self.replica = IndexReplica(store, trace, context.clock, context.random, advanced)
         misses = Misses(context.topology.node_id, self._ranges, self.pages)
-        self._lookups = Lookups(self.index, self._calls, origins, misses)
+        self._descriptions = Descriptions(self.index, self._calls, origins, misses)
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
         """Return the handle through which one request reads and writes a bucket whose origin is in shared mode."""
-        return SharedBucket(bucket, origin, self.origins, self.index, self._lookups, self.pages, self.traffic(bucket))
+        return SharedBucket(
+            bucket, origin, self.origins, self.index, self._descriptions, self.pages, self.traffic(bucket)
+        )
 
     def traffic(self, bucket: str) -> Traffic:
         """Return this node's counters of reads, misses and origin requests for a bucket."""
@@ -118,11 +120,11 @@ class Cache(Job):
             case calls.ReadEntry():
                 return await self._read_entry(call)
             case calls.Lookup():
-                return await self._lookups.after_miss(call)
+                return await self._descriptions.after_miss(call)
             case calls.HasPages():
                 return await self.store.has_pages(call.key.origin_id, call.key.key)
             case calls.Refresh():
-                await self._lookups.refresh_here(call)
+                await self._descriptions.refresh_here(call)
                 return None
             case _ if isinstance(call, calls.ReplicaCall):
                 return await self._respond_as_replica(call)

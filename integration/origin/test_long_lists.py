@@ -11,7 +11,7 @@ import pytest
 
 from impl.api.s3.listing import decode_token, encode_token
 from impl.origin.client import cursors
-from impl.origin.shared import lookups
+from impl.origin.shared import descriptions
 from impl.services.buckets import warming
 from integration.origin.snapshot_site import KEYS, TTL_S, hold, page, play
 from integration.simulation.scripted import simulated
@@ -196,7 +196,7 @@ def test_a_list_by_markers_begins_a_listing_only_when_its_position_has_doubled(t
         expect("the keys", keys, KEYS)
         return site.origin.requests["list_objects"]
 
-    with patch.object(lookups, "NAMES_MAX", 3):
+    with patch.object(descriptions, "NAMES_MAX", 3):
         assert play(tmp_path, "shared", script, ttl_s=3600) == 1 + 3 + 7 + 8
 
 

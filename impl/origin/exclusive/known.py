@@ -22,6 +22,7 @@ from impl.base.errors import AmberioError, OriginThrottled, OriginUnavailable, O
 from impl.base.model import Head, attribute
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import STORAGE_CLASS, attributes_in
+from impl.origin import reads
 from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.index_settings import IndexSettings
 from impl.origin.exclusive.resolver import Route
@@ -32,8 +33,6 @@ from impl.protocol.cache import ANY_AGE, Description, ListStart, Observation, Pa
 from impl.protocol.key_ranges import KeyRange, below, only
 from impl.protocol.origin_events import Published
 
-REFRESH_S: Final = 2.0
-"""The maximum time for which a request waits for the origin, if an expired entry can answer it."""
 EXACT: Final = "exact=\n"
 """The label of an entry that shows a key as clients see it. An entry from the origin's list may not."""
 MISSING: Final = Description(None, labels=EXACT)
@@ -76,7 +75,7 @@ index's notes for a new listing.
 
 def ttl_s(tier: OriginTier) -> float:
     """Return the TTL for the current request: that of the origin, unless the request's Cache-Control shortens it."""
-    return tier.origin.ttl_s if (max_age_s := requested_max_age_s()) is None else min(max_age_s, tier.origin.ttl_s)
+    return reads.ttl_for(tier.origin, requested_max_age_s())
 
 
 def path_start(tier: OriginTier) -> str:
@@ -108,7 +107,7 @@ class KnownKeys:
             if found and found.description.etag is None:
                 keeps_files = tier.origin.merges_slashes or not (tier.origin.is_tested or tier.origin.lists_like_s3)
                 may_be_hidden = keeps_files and "/" in key and found.description.labels != EXACT
-                return True, (may_be_hidden or found.age_s >= ttl_s(tier)) and not _is_down(tier)
+                return True, reads.is_due(found.age_s, ttl_s(tier), may_be_hidden=may_be_hidden, is_down=_is_down(tier))
         return False, True
 
     async def page(self, tier: OriginTier, query: PageQuery) -> tuple[OriginRange | None, bool]:
@@ -116,19 +115,19 @@ class KnownKeys:
         with suppress(AmberioError):
             await self._confirm(tier)
             if page := await self._index.page(tier.id, query, ANY_AGE):
-                return _range_of(tier, page), page.age_s >= ttl_s(tier) and not _is_down(tier)
+                return _range_of(tier, page), reads.is_due(page.age_s, ttl_s(tier), is_down=_is_down(tier))
         return None, True
 
     async def refresh(self, request: Coroutine[None, None, T]) -> T | None:
         """Return the result of a request that renews expired entries, or None if the origin is unavailable or slow.
 
-        After REFRESH_S the request goes on in the background, so that a slow origin renews the entries too. The
+        After PATIENCE_S the request goes on in the background, so that a slow origin renews the entries too. The
         origin's queue (bucket/retries.py) bounds the number of such requests.
         """
         self._refreshes.add(task := asyncio.create_task(request))
         task.add_done_callback(self._refreshes.discard)
         task.add_done_callback(lambda _: task.cancelled() or task.exception())
-        await asyncio.wait([task], timeout=REFRESH_S)
+        await asyncio.wait([task], timeout=reads.PATIENCE_S)
         with suppress(OriginUnavailable, OriginThrottled, OriginUnusable):
             return task.result() if task.done() else None
         return None

@@ -14,14 +14,13 @@ by a client's read or copy, or by a change that refers to it. Any other lookup, 
 import asyncio
 import math
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.concurrency import Waiters
 from impl.base.errors import AmberioError, LookupExpired, NotAtOrigin, OriginChanged, OriginError, OriginUnavailable
 from impl.base.model import (
     FOREIGN,
@@ -51,6 +50,7 @@ from impl.origin.exclusive.known import MISSING, KnownKeys, ttl_s
 from impl.origin.exclusive.resolver import Resolver, Route
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.trace import NEVER_ASKED, Asked, LookupTrace
+from impl.origin.lookups import Lookups
 from impl.origin.pages.calls import LookUpPath
 from impl.origin.pages.pages import Pages
 from impl.protocol.change import adds_version, is_overwrite
@@ -64,8 +64,6 @@ FIRST_BYTES: Final = 1024 * 1024
 """The number of bytes that are fetched together with the lookup of an object that a client reads whole."""
 FIRST_BYTES_S: Final = 1.0
 """The time after which a lookup leaves the rest of FIRST_BYTES to the page cache, which streams them to the client."""
-
-T = TypeVar("T")
 
 
 def decides(route: Route, head: Head | None) -> bool:
@@ -116,8 +114,7 @@ class Lookup:
         It is half the lookup lifetime. The other half allows for different clock rates.
         """
         self._missing: OrderedDict[tuple[str, str], Asked] = OrderedDict()
-        self._asking: dict[str, asyncio.Event] = {}
-        self._waiters = Waiters()
+        self._lookups = Lookups(pages.calls)
 
     def may_have(self, tier: OriginTier, path: str) -> bool:
         """Return whether a path can be an object at an origin, judging by its name alone."""
@@ -255,7 +252,7 @@ class Lookup:
         is_unavailable = False
         for attempt in range(ATTEMPTS_MAX):
             route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
-            concurrent = self._asking.get(path)  # its import may come too late for the read, and yet end before it
+            concurrent = self._lookups.running(path)  # Its import may come after the read, and end before it.
             began_s = self._clock.monotonic_s()
             head = await self._reader.head(path)
             if (tier := route.lookup) is None or not self.may_have(tier, path):
@@ -274,13 +271,12 @@ class Lookup:
                 self._trace.ask(asked[tier.id], path, "index")
                 continue
             note_miss()
-            if (concurrent := concurrent or self._asking.get(path)) and not attempt and not is_optional:
-                with self._waiters.waiting_for(path):
-                    await unless_client_leaves(concurrent.wait())
+            if (concurrent := concurrent or self._lookups.running(path)) and not attempt and not is_optional:
+                await unless_client_leaves(self._lookups.outwait(path, concurrent))
                 continue
             if attempt or tier.monitor.has_failed:  # the link may be too slow for more
                 body_bytes = min(body_bytes, INLINE_BODY_BYTES_MAX)
-            with self._leading(path):
+            with self._lookups.leading(path):
                 asking = self._look_up(tier, path, head, body_bytes, admits, is_optional, may_forward)
                 response = await (self.known.refresh(asking) if is_absent else asking)
             asked[tier.id], is_unavailable = response or NEVER_ASKED, response is None
@@ -297,17 +293,6 @@ class Lookup:
             return False, True
         return await self.known.absence(tier, path)
 
-    @contextmanager
-    def _leading(self, path: str) -> Iterator[None]:
-        """Make later lookups of a path wait until the block has ended."""
-        asking = self._asking.setdefault(path, asyncio.Event())
-        try:
-            yield
-        finally:
-            asking.set()
-            if self._asking.get(path) is asking:
-                del self._asking[path]
-
     async def _look_up(
         self,
         tier: OriginTier,
@@ -321,16 +306,11 @@ class Lookup:
         """Make one attempt of `_find` at the origin. Return the request that found no object, or NEVER_ASKED."""
         self._missing.pop((tier.id, path), None)
         may_forward &= ttl_s(tier) == tier.origin.ttl_s  # Another node would apply the whole TTL.
+        may_forward &= body_bytes == FIRST_BYTES
         with suppress(LookupExpired, OriginChanged):
-            if not (
-                body_bytes == FIRST_BYTES and may_forward and await self._while_wanted(path, self._forward(tier, path))
-            ):
+            if not (may_forward and await self._lookups.while_wanted(path, self._forward(tier, path))):
                 await self._import(tier, path, head, body_bytes, admits, is_optional)
         return self._missing.get((tier.id, path), NEVER_ASKED)
-
-    async def _while_wanted(self, path: str, asking: Awaitable[T]) -> T:
-        """Await a lookup, unless its client leaves while no other request waits for it."""
-        return await unless_client_leaves(asking, is_shared=lambda: path in self._waiters)
 
     async def _forward(self, tier: OriginTier, path: str) -> bool:
         """Ask the node that caches a path's first pages to look it up, so that they are fetched only once.
@@ -339,7 +319,7 @@ class Lookup:
         lookup goes on. If it fails, the next attempt is made here. But if it fails after a long wait for the origin,
         OriginUnavailable is raised, so that the client does not wait twice.
         """
-        node, calls = self._pages.nodes_for(body_at(tier, path, "", 0), 0)[0], self._pages.calls
+        node, calls = self._lookups.nodes_for(body_at(tier, path, "", 0))[0], self._pages.calls
         if node == calls.node_id:
             return False
         asked = self._trace.begin()
@@ -372,7 +352,7 @@ class Lookup:
         ask = partial(_ask, tier, path, body_bytes, OPTIONAL_S if is_optional else None)
         asking = self.known.record_absence(tier, path, ask)
         with in_exchange(asked.id):
-            about, body = await self._while_wanted(path, asking) or (None, None)
+            about, body = await self._lookups.while_wanted(path, asking) or (None, None)
         etag = about.etag if about else None
         if about is not None and self._resolver.hides(tier, labels.seen(about, self._site)):
             about = None

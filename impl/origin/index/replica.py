@@ -17,6 +17,7 @@ from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
+from impl.origin.index.generations import Generations
 from impl.origin.index.table import IndexTable, Scanner
 from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, states, time_ms
 from impl.origin.pages.calls import (
@@ -31,7 +32,6 @@ from impl.origin.pages.calls import (
     TakeNote,
 )
 from impl.protocol.cache import Entry, Fact, Note, Scan, cut
-from impl.protocol.generations import Generations
 from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_covered, is_within, next_key, only, union
 
 ENTRY_MEMORY_BYTES: Final = 4096

@@ -139,16 +139,16 @@ class SharedSource:
         ], keys.stop
 
     async def list_origin(self, query: PageQuery, max_age_s: float) -> Page:
-        return await self.bucket.lookups.refresh_page(self._key(query.prefix), query, max_age_s, self._withhold)
+        return await self.bucket.descriptions.refresh_page(self._key(query.prefix), query, max_age_s, self._withhold)
 
     async def refresh(self, key: str, fetched: Body | None = None) -> CurrentObject | None:
         bucket = self.bucket
         if (old := (await self._servable(only(key))).get(key)) is None:
-            await bucket.lookups.refresh(Refresh(self._key(key), None, is_awaited=True))
+            await bucket.descriptions.refresh(Refresh(self._key(key), None, is_awaited=True))
             return None
         client = await bucket.origins.current_client(bucket.name, self.origin.id)
         exchange = await bucket.index.note(self.origin.id, [only(key)], "background")
-        async with bucket.lookups.revoking(self._key(key)):
+        async with bucket.descriptions.revoking(self._key(key)):
             with in_exchange(exchange.id):
                 state = await describe(client, key)
         if self._succeeds(old, state) and (body := body_of(self._key(key), state)) != fetched:
@@ -160,7 +160,7 @@ class SharedSource:
     async def look_up(self, found: CurrentObject, *, with_body: bool) -> CurrentObject | None:
         key, is_one_block = self._key(found.key), 0 < found.size_bytes <= self.bucket.pages.block_bytes
         wanted = Wanted(0, found.size_bytes, is_one_block=True) if with_body and is_one_block else None
-        await self.bucket.lookups.refresh(Refresh(key, wanted, is_awaited=True))
+        await self.bucket.descriptions.refresh(Refresh(key, wanted, is_awaited=True))
         if (known := await self.bucket.index.get(key, ANY_AGE)) is None or known.description.etag is None:
             return None
         return CurrentObject(found.key, known.description.size_bytes, body_of(key, known.description))
@@ -168,7 +168,7 @@ class SharedSource:
     async def read(self, found: CurrentObject, span: range) -> bytes:
         assert found.body is not None
         try:
-            async with self.bucket.lookups.revoking(self._key(found.key)):
+            async with self.bucket.descriptions.revoking(self._key(found.key)):
                 return await self.bucket.pages.block(found.body, span)
         except ReplacedMeanwhile:
             await self.refresh(found.key)

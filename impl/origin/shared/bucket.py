@@ -6,7 +6,6 @@ plain PUT is acknowledged before that HEAD, because its request says enough to s
 """
 
 import asyncio
-import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, aclosing, suppress
 from functools import partial
@@ -25,6 +24,7 @@ from impl.base.errors import (
 )
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import IN_BACKGROUND, note_miss
+from impl.origin import reads
 from impl.origin.client.cursors import Bookmark, Reach
 from impl.origin.client.exchange import in_exchange
 from impl.origin.client.link import Traffic
@@ -36,8 +36,8 @@ from impl.origin.definition import Origin, is_in_internal_folder
 from impl.origin.index.index import Exchange, Index
 from impl.origin.pages.calls import STRAGGLER_S, CacheStatus, Found, Key, Lookup, MaxAges, Refresh, Wanted
 from impl.origin.pages.pages import Pages
+from impl.origin.shared.descriptions import Descriptions
 from impl.origin.shared.lists import OriginsPage
-from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import body_of, describe, observation_of, presumed_after, refuse_ciphertext
 from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
@@ -58,7 +58,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
     origin: Origin
     origins: Origins
     index: Index
-    lookups: Lookups
+    descriptions: Descriptions
     pages: Pages
     traffic: Traffic
     """This node's counters of reads, misses and origin requests for the bucket."""
@@ -101,11 +101,12 @@ class SharedBucket(msgspec.Struct, frozen=True):
                 even in an outage.
             needs_checksum: Whether an entry that may lack the object's checksum counts as a miss.
         """
-        call = Lookup(self._key(key), self._ages(max_age_s), wanted, needs_checksum, IN_BACKGROUND.get())
+        ages = reads.shared_ages(self.origin, max_age_s)
+        call = Lookup(self._key(key), ages, wanted, needs_checksum, IN_BACKGROUND.get())
         try:
-            found = await self.lookups.lookup(call)
+            found = await self.descriptions.lookup(call)
             if found.description.etag is None and found.is_only_listed and await self._may_be_hidden(key):
-                found = await self.lookups.lookup(replace(call, ages=MaxAges(0, 0)))
+                found = await self.descriptions.lookup(replace(call, ages=MaxAges(0, 0)))
         except AmberioError:
             note_miss()
             raise
@@ -125,7 +126,8 @@ class SharedBucket(msgspec.Struct, frozen=True):
             return OriginsPage(Page({}, [], None), bookmark), "hit"
         bookmark = bookmark if query.after else Bookmark()
         reach = Reach(bookmark=bookmark, passed_max=NAMES_MAX if bookmark else 0)
-        return await self.lookups.page(self._key(query.prefix), query, self._ages(max_age_s), reach)
+        ages = reads.shared_ages(self.origin, max_age_s)
+        return await self.descriptions.page(self._key(query.prefix), query, ages, reach)
 
     async def warm_entry(self, key: str, wanted: Wanted | None) -> Found:
         """Look a key up as `lookup` does, but never accept an expired entry, and repeat a lookup that loses a race.
@@ -145,7 +147,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
 
         async def ask_origin() -> Page:
             reach = next(reaches, Reach(max_age_s=0))
-            listed, _ = await self.lookups.page(self._key(query.prefix), query, MaxAges(0, 0), reach)
+            listed, _ = await self.descriptions.page(self._key(query.prefix), query, MaxAges(0, 0), reach)
             return listed.page
 
         return await self.index.repairs.fill(partial(self.index.page, self.origin.id, query, ANY_AGE), ask_origin)
@@ -166,7 +168,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
             await self.suspect([key])
             raise
         except OriginRefused as refusal:
-            await self.lookups.revoke_if_denied(self._key(key), refusal)
+            await self.descriptions.revoke_if_denied(self._key(key), refusal)
             raise
 
     async def prefetch(self, key: str, found: Found, start: int, stop: int) -> None:
@@ -189,7 +191,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
         response = await self.write([key], request, result_of)
         with suppress(AmberioError, TimeoutError):  # The first read then sends the HEAD.
             async with asyncio.timeout(STRAGGLER_S):
-                await self.lookups.refresh(Refresh(self._key(key), None, is_awaited=False))
+                await self.descriptions.refresh(Refresh(self._key(key), None, is_awaited=False))
         return response
 
     async def change(self, request: OriginRequest, source: Key | None = None) -> OriginResponse:
@@ -256,7 +258,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
 
     async def publish(self, exchange: Exchange, seen: Observation) -> None:
         """Record what an exchange has shown, so that no later response shows anything older."""
-        await self.lookups.publish(self.name, exchange, seen)
+        await self.descriptions.publish(self.name, exchange, seen)
 
     async def suspect(self, keys: Sequence[str]) -> None:
         """Make the next read or list of up to 1,000 keys ask the origin. In an outage, their entries are still used."""
@@ -295,10 +297,6 @@ class SharedBucket(msgspec.Struct, frozen=True):
             elif above.description.etag:
                 return True
         return False
-
-    def _ages(self, max_age_s: float | None) -> MaxAges:
-        ttl_s = self.origin.ttl_s if max_age_s is None else min(max_age_s, self.origin.ttl_s)
-        return MaxAges(ttl_s, math.inf if self.origin.serves_stale and max_age_s is None else ttl_s)
 
     def _key(self, key: str) -> Key:
         return Key(self.name, self.origin.id, key)

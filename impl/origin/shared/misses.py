@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, AttachmentConflict, NegativeResponse, OriginDenied, OriginUnavailable
+from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable
 from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, RESTORE, STORAGE_CLASS, labels_of
 from impl.origin.bucket.labels import ENCRYPTED
 from impl.origin.client.admission import SMALL_BYTES, Transfer, TransferLimit
@@ -69,11 +69,6 @@ def body_of(key: Key, description: Description) -> Body:
 def observation_of(key: str, description: Description) -> Observation:
     """Return the observation of the origin's response to a request for one object."""
     return replace(Observation.of_keys({key: description}), source="object")
-
-
-def is_denial(error: AmberioError) -> bool:
-    """Return whether the origin itself has denied access. A proxy's page or an expired key is no such error."""
-    return isinstance(error, OriginDenied) and error.reply.code == "AccessDenied"
 
 
 def denial_of(key: str) -> Observation:

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.origin.index.generations import Generations
 from impl.protocol.cache import Note
-from impl.protocol.generations import Generations
 from impl.protocol.key_ranges import END, KeyRange, is_covered, only, union
 
 BORDERS = st.lists(st.text("abc", max_size=2), min_size=2, max_size=2, unique=True)

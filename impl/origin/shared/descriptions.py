@@ -1,4 +1,4 @@
-"""Answers reads and lists of shared buckets: from the index if it is fresh, and otherwise from the origin.
+"""Answers reads and lists of shared buckets: from the index or from the origin, by the rules of `reads.py`.
 
 Concurrent misses would overtake each other, so they wait for one request. A reader shares only the result of a miss
 that began after the reader arrived. If one is already running, the reader waits for it, and then reads the index again.
@@ -6,25 +6,26 @@ that began after the reader arrived. If one is already running, the reader waits
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Hashable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Final, Generic, TypeVar
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, OriginRefused, Overloaded
+from impl.base.errors import AmberioError, OriginRefused
 from impl.base.request_scope import unless_client_leaves
-from impl.base.shares import Holder, Shares
+from impl.origin import reads
 from impl.origin.client.cursors import WAITING_MAX, Reach
 from impl.origin.client.exchange import in_exchange
 from impl.origin.client.listing import NAMES_MAX
 from impl.origin.connections import Origins
 from impl.origin.index.index import Exchange, Index, Purpose
+from impl.origin.lookups import Lookups, Running
 from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Key, Lookup, MaxAges, Refresh, Wanted
 from impl.origin.shared.lists import OriginsPage, list_page
-from impl.origin.shared.misses import CHECKSUM_UNKNOWN, Misses, denial_of, is_denial, observation_of
+from impl.origin.shared.misses import CHECKSUM_UNKNOWN, Misses, denial_of, observation_of
 from impl.protocol.cache import (
     ANY_AGE,
     Description,
@@ -34,16 +35,9 @@ from impl.protocol.cache import (
     PageQuery,
     Presumed,
     Suspicion,
-    partition_of,
 )
 from impl.protocol.key_ranges import below, only
 
-STALE_AFTER_S: Final = 2.0
-"""The time for which a reader waits for the origin, if it may be served an expired entry instead."""
-STALE_IN_OUTAGE_AFTER_S: Final = 0.25
-"""The same time if the last request to the origin has failed. Once the origin is silent, a reader does not wait."""
-MISSES_MAX: Final = 2048
-"""The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
 PRESUMED_MAX: Final = 64
 """The number of objects with a presumed time for which a page waits. With more, listing the origin is cheaper."""
 
@@ -63,12 +57,7 @@ class _Question(Generic[T]):
     age_s: Callable[[T], float]
 
 
-class _Miss(NamedTuple):
-    result: asyncio.Task[Any]
-    expires_s: float
-
-
-class Lookups:
+class Descriptions:
     """The component that describes the keys of shared origins. Methods raise OriginError and the errors of `Index`."""
 
     def __init__(self, index: Index, calls: CacheCalls, origins: Origins, misses: Misses) -> None:
@@ -76,21 +65,19 @@ class Lookups:
         self._calls = calls
         self._origins = origins
         self._misses = misses
-        self._in_progress: dict[Hashable, _Miss] = {}
-        self._shares = Shares()
+        self._lookups = Lookups(calls)
 
     async def lookup(self, call: Lookup) -> Found:
         """Describe a key. A miss goes to the node that caches the key's first block, so that all misses meet there."""
         if call.ages.ttl_s and (found := await self._known(call, Freshness(call.ages.ttl_s))):
             return found
-        nodes = self._calls.by_preference(partition_of(call.key.origin_id, call.key.key))
-        return await unless_client_leaves(self._calls.ask_first(nodes, call, Found))
+        return await unless_client_leaves(self._calls.ask_first(self._lookups.nodes_for(call.key), call, Found))
 
     async def after_miss(self, call: Lookup) -> Found:
         """Describe a key for which a coordinator has found no fresh entry."""
         name, fetch = (
             replace(call, wanted=None),
-            partial(self._fetch_unless_refreshed, call, self._in_progress.get(call.key)),
+            partial(self._fetch_unless_refreshed, call, self._lookups.running(call.key)),
         )
         question = _Question(name, call.key, call.ages, partial(self._known, call), fetch, lambda each: each.age_s)
         found, status = await self._answer(question)
@@ -116,12 +103,11 @@ class Lookups:
 
     async def refresh(self, call: Refresh) -> None:
         """Have the node that caches a key's first block ask the origin about the key, without a client."""
-        nodes = self._calls.by_preference(partition_of(call.key.origin_id, call.key.key))
-        await self._calls.ask_first(nodes, call, type(None))
+        await self._calls.ask_first(self._lookups.nodes_for(call.key), call, type(None))
 
     async def refresh_here(self, call: Refresh) -> None:
         """Execute a call of `refresh` on this node."""
-        miss = self._begin_miss(call.key, call.key, 0, partial(self._fetch, call.key, call.wanted, "background"))
+        miss = self._lookups.detach(call.key, call.key, 0, partial(self._fetch, call.key, call.wanted, "background"))
         if call.is_awaited:
             await asyncio.shield(miss.result)
 
@@ -153,7 +139,7 @@ class Lookups:
 
     async def revoke_if_denied(self, key: Key, refusal: OriginRefused) -> None:
         """Drop what reads have shown of an object, if a request for it has got the origin's AccessDenied."""
-        if is_denial(refusal):
+        if reads.is_denial(refusal):
             await self._index.publish(await self._index.note(key.origin_id, [only(key.key)]), denial_of(key.key))
 
     async def _known(self, call: Lookup, freshness: Freshness) -> Found | None:
@@ -184,10 +170,10 @@ class Lookups:
                 return replace(page, objects=page.objects | exact)
         return None
 
-    async def _fetch_unless_refreshed(self, call: Lookup, refresh: _Miss | None) -> Found:
+    async def _fetch_unless_refreshed(self, call: Lookup, refresh: Running | None) -> Found:
         """Wait for a background request for a key if one is running, and ask the origin if that does not help."""
         if call.ages.ttl_s and refresh:
-            await asyncio.wait((refresh.result,), timeout=STALE_AFTER_S)
+            await asyncio.wait((refresh.result,), timeout=reads.PATIENCE_S)
             if found := await self._known(call, Freshness(call.ages.ttl_s)):
                 return found
         return await self._fetch(call.key, call.wanted, is_background=call.is_background)
@@ -244,48 +230,29 @@ class Lookups:
             if ages.outage_s and await self._is_unavailable(question.about.bucket, miss):
                 known = await question.ask_index(Freshness(ages.outage_s, Suspicion.OBJECT))
                 if known is not None:
-                    return known, "hit" if question.age_s(known) < ages.ttl_s else "stale"
+                    return known, reads.status_in_outage(question.age_s(known), ages)
             return await miss, "miss"
         finally:
             miss.cancel()
 
     async def _share_miss(self, question: _Question[T]) -> T:
-        now_s, name = asyncio.get_running_loop().time, question.name
+        name = question.name
         is_silent = self._origins.link(question.about.bucket).breaker.is_open  # A new request then fails sooner.
-        if (earlier := self._in_progress.get(name)) and earlier.expires_s > now_s() and not is_silent:
-            with suppress(TimeoutError):
-                async with asyncio.timeout_at(earlier.expires_s):
-                    await asyncio.shield(earlier.result)
-        if (miss := self._in_progress.get(name)) is None or miss is earlier:
-            miss = self._begin_miss(name, question.about, question.ages.ttl_s, partial(_ask, question))
+        if (earlier := self._lookups.running(name)) and not is_silent:
+            await self._lookups.outwait(name, earlier)
+            if earlier.result.done() and earlier.expires_s > asyncio.get_running_loop().time():
+                earlier.result.result()  # Its error is this reader's too.
+        if (miss := self._lookups.running(name)) is None or miss is earlier:
+            miss = self._lookups.detach(name, question.about, question.ages.ttl_s, partial(_ask, question))
         result: T = await asyncio.shield(miss.result)
         return result
 
-    def _begin_miss(self, name: Hashable, about: Key, ttl_s: float, ask: Callable[[], Coroutine[Any, Any, T]]) -> _Miss:
-        if not self._shares.may_take(holder := Holder(origin=about.origin_id), MISSES_MAX):
-            raise Overloaded("too many lookups wait for this bucket's origin; slow down")
-        self._shares.add(holder, 1)
-        miss = self._in_progress[name] = _Miss(self._calls.spawn(ask()), asyncio.get_running_loop().time() + ttl_s)
-        miss.result.add_done_callback(partial(self._ended, name, holder))
-        return miss
-
-    def _ended(self, name: Hashable, holder: Holder, result: asyncio.Task[Any]) -> None:
-        self._shares.add(holder, -1)
-        if name in self._in_progress and self._in_progress[name].result is result:
-            del self._in_progress[name]
-
     async def _is_unavailable(self, bucket: str, miss: asyncio.Task[T]) -> bool:
-        """Wait briefly for a miss, and return whether the origin is too slow or unavailable.
-
-        A refusal does not count, because an object must not be served from the cache once access to it is revoked.
-        """
+        """Wait briefly for a miss, and return whether the origin is too slow or unavailable."""
         link = self._origins.link(bucket)
-        wait_s = 0 if link.breaker.is_open else STALE_IN_OUTAGE_AFTER_S if link.outage else STALE_AFTER_S
+        wait_s = reads.patience_s(has_failed=bool(link.outage), is_silent=link.breaker.is_open)
         await asyncio.wait((miss,), timeout=wait_s)
-        if not miss.done():
-            return True
-        error = miss.exception()
-        return isinstance(error, AmberioError) and error.status == 503 and not isinstance(error, OriginRefused)
+        return not miss.done() or reads.is_outage(miss.exception())
 
 
 async def _ask(question: _Question[T]) -> T:
