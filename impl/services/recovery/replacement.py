@@ -37,6 +37,7 @@ class ReplacementWatch(Job):
         self._site = access.resolver.site
         self._clock = clock = access.context.clock
         self._settings = access.context.settings
+        self._is_recoverable = self._settings.is_recoverable
         self._context = copy_context()  # that of no request
         self._fence: OriginFence | None = None
         """The fence at the checkpoint's origin, or None if there is no checkpoint."""
@@ -51,7 +52,7 @@ class ReplacementWatch(Job):
         After a start or an idle period, the call waits for a read of the fence. A busy node reads in the background.
         """
         has_no_origin = self._is_located and not self._resolver.written()
-        if self._settings.is_recoverable and not (self._site.is_replaced or has_no_origin):
+        if self._is_recoverable and not (self._site.is_replaced or has_no_origin):
             await self._await_check()
         return self._site.is_replaced
 
