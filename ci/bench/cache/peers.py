@@ -5,6 +5,7 @@ needs wrk, and either MinIO, rclone and SeaweedFS or micromamba to install them.
 write before the origin has it, so writes and SlateDB are compared only with direct access.
 
 To measure part of the table: `python -m ci.bench.cache.peers --rows 'GET 1|PUT' --columns 'exclusive|rclone'`.
+For all ratios of `COMPARISONS`: `--rows 'GET 1|clients' --columns 'nodes?$|rclone|Seaweed'`.
 """
 
 import http.client
@@ -48,6 +49,12 @@ CACHES: Final[dict[str, Callable[[Path, str], AbstractContextManager[str]]]] = {
     "SeaweedFS": caches.remote_mount,
 }
 WRITING_BACK: Final = ("rclone", "SeaweedFS")
+COMPARISONS: Final = (
+    ("warm GET 4 KiB, 16 clients, per s", "1 node", "SeaweedFS"),
+    ("warm GET 1 MiB, median ms", "3 nodes", "1 node"),
+    ("warm GET 1 GiB, MB/s", "1 node", "rclone"),
+)
+"""The ratios that are printed below the table, each as a row and two columns."""
 
 Figures = dict[str, float]
 
@@ -84,6 +91,10 @@ def main(rows: str = "", columns: str = "") -> None:
     for row, direct in table["direct"].items():
         cells = (f"{each[row]:,.1f} ({each[row] / direct:.2f}×)" if row in each else "" for each in table.values())
         print(f"| {row} | {' | '.join(cells)} |")
+    print()
+    for row, ours, peer in COMPARISONS:
+        if all(row in table.get(name, ()) for name in (ours, peer)):
+            print(f"{row}: {ours} / {peer} = {table[ours][row] / table[peer][row]:.2f}")
 
 
 def _workloads() -> dict[str, _Workload]:
