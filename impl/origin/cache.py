@@ -65,11 +65,11 @@ class Cache(Job):
         self.turns = Turns(context)
         origins.follow_links(self.turns.serve)
         self._calls = CacheCalls(context, self.respond)
-        self.pages = Pages(context, self._calls, read_budget)
         advanced = context.settings.advanced
         blocks_with = partial(Blocks, store, self._calls, self._fetch, self._downloads, advanced, context.tracer)
         self._ranges = Ranges(blocks_with, self._downloads, advanced)
         self.blocks = self._ranges.whole
+        self.pages = Pages(context, self._calls, read_budget, self.blocks)
         self._provisional = ProvisionalItems(self.pages, self.blocks, store)
         self.written = WrittenPages(self._provisional, origins, context.random)
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)

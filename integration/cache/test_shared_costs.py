@@ -85,6 +85,27 @@ def test_twelve_cold_readers_share_one_fetch_and_the_cluster_keeps_one_copy(node
     assert status["saved_bytes"] == 11 * len(LARGE)
 
 
+def test_a_node_copies_an_object_of_one_block_until_that_is_replaced_or_evicted(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+
+    def transfers(body: bytes) -> int:
+        before_bytes = nodes.total("link_sent_bytes_total")
+        assert all(client.get("k") == body for client in bucket.clients)
+        return int(nodes.total("link_sent_bytes_total") - before_bytes) // len(body)
+
+    bucket.origin.put("k", first := LARGE[:MIB])
+    assert transfers(first) == 2
+    transfers(first)  # A body that the origin sends slowly arrives in parts, and leaves no copy.
+    assert transfers(first) == 0
+    assert bucket.admin("GET cache")["cached_bytes"] < 1.1 * MIB
+    bucket.origin.put("k", second := LARGE[-MIB:])
+    bucket.admin("POST cache/invalidate", prefix="")
+    assert transfers(second) == 2
+    bucket.admin("POST cache/evict", prefix="")
+    moto.reset()
+    assert (transfers(second), moto.sent_bytes) == (2, MIB)
+
+
 def test_sequential_range_reads_are_prefetched(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", LARGE[: 4 * MIB])

@@ -4,7 +4,7 @@ Only the files of pins are synced. After a power cut, any other file may be miss
 row with the same id. The checksums in the row reveal all of these cases.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -39,19 +39,23 @@ class ExtentFiles:
         """Return the size of an item's file, or None if it is missing."""
         return self._disk.size_bytes(self._path(item))
 
-    def read(self, item: int, span: range, checksums: bytes) -> bytes | None:
-        """Return a range of bytes from an item's file, or None if they are unreadable or corrupt.
+    def read(self, item: int, spans: Sequence[range], checksums: bytes) -> list[bytes]:
+        """Return some ranges of bytes from an item's file, or [] if any of them is unreadable or corrupt.
 
         `checksums` is the result of `checksums_of` for the file's whole content.
         """
-        first, end = span.start // CHUNK_BYTES, -(-span.stop // CHUNK_BYTES)
-        offset = first * CHUNK_BYTES
+        rounded = [range(span.start - span.start % CHUNK_BYTES, span.stop + -span.stop % CHUNK_BYTES) for span in spans]
         try:
-            chunks = self._disk.read(self._path(item), range(offset, end * CHUNK_BYTES))
+            contents = self._disk.read_spans(self._path(item), rounded)
         except OSError:
-            return None
-        is_intact = checksums_of(chunks) == checksums[first * CHECKSUM_BYTES : end * CHECKSUM_BYTES]
-        return chunks[span.start - offset : span.stop - offset] if is_intact else None
+            return []
+        pieces = []
+        for span, chunks, content in zip(spans, rounded, contents, strict=True):
+            first, end = chunks.start // CHUNK_BYTES, chunks.stop // CHUNK_BYTES
+            if checksums_of(content) != checksums[first * CHECKSUM_BYTES : end * CHECKSUM_BYTES]:
+                return []
+            pieces.append(content[span.start - chunks.start : span.stop - chunks.start])
+        return pieces
 
     def remove(self, item: int) -> None:
         """Delete the file of an item, if there is one."""

@@ -15,6 +15,9 @@ The entries of the index have a queue of their own, because the loss of one entr
 They are evicted only beyond their share of the limit. The share does not shrink when unshipped writes take the space,
 because an outage is when the index is needed most.
 
+*Copies* of bodies that other nodes cache are in a further queue. They may use all free space, but are evicted before
+anything else until they have only a small share.
+
 Each pin has a queue too, with the items that it *holds*. Those are never evicted, and survive a power cut. An entry
 below a pin is held at the latest when it would be evicted. An absence is merged into the entry before it instead, so
 that requests for missing keys take none of the pin's space. Every other loss below a pin is recorded in a `ChangeLog`.
@@ -48,6 +51,7 @@ SPARE_BYTES_MAX: Final = 8 * 1024 * 1024
 """The amount by which SQLite's free pages may take the cache above its limit before the file is vacuumed."""
 SMALL_SHARE: Final = 0.1
 INDEX_SHARE: Final = 0.25
+COPIES_SHARE: Final = 0.05
 PROMOTION_HITS: Final = 2
 HITS_MAX: Final = 3
 ROW_BYTES: Final = 128
@@ -138,16 +142,29 @@ class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
     is_held: bool
 
 
+class _Row(NamedTuple):
+    """An extent's row. If `file_bytes` is not 0, then `value` has the checksums of its file instead of its bytes."""
+
+    item: int
+    start: int
+    stop: int
+    file_bytes: int
+    checksum: int
+    value: bytes
+
+
 class _Queue(IntEnum):
     SMALL = 0
     MAIN = 1
+    COPIES = 2
     INDEX = 3
     FIRST_PIN = 5
 
 
 _FORMER_QUEUES: Final = "2, 4"
-"""The queues in which earlier releases kept pinned items, without syncing them."""
+"""The queues in which files of earlier formats may keep pinned items, without syncing them."""
 _UNHELD: Final = f"iif(start < 0, {_Queue.INDEX:d}, {_Queue.MAIN:d})"
+_NO_COPY: Final = f"queue != {_Queue.COPIES:d}"
 _decode_entry: Final = msgspec.msgpack.Decoder(Entry).decode
 
 
@@ -189,8 +206,8 @@ class CacheFile:
         connection.pragma("journal_size_limit", 2 * LOG_BYTES)
         with connection:
             self._execute(_SCHEMA)
-            self._execute(f"update items set queue = {_UNHELD} where queue in ({_FORMER_QUEUES})")
-            is_earlier = connection.pragma("user_version") < FORMAT
+            if is_earlier := connection.pragma("user_version") < FORMAT:
+                self._execute(f"update items set queue = {_UNHELD} where queue in ({_FORMER_QUEUES})")
         connection.create_scalar_function("is_pinned", self._is_pinned_row)
         last = "select coalesce(max(position), 0) from items where queue = ?"
         self._position = max(self._value(last, queue) for queue in _Queue)
@@ -207,6 +224,8 @@ class CacheFile:
         """The reason why the last extent could not be written to its file, or None."""
         self.used_bytes = self.spare_bytes = 0
         """The disk space that all items take (`used_bytes`), and that of SQLite's free pages (`spare_bytes`)."""
+        self.copies_bytes = 0
+        """The part of `used_bytes` that copies take."""
         self._measure()
         self._has_unsynced_removal = True  # The last process may have been killed before it could sync.
         self.sync_removals()
@@ -214,8 +233,8 @@ class CacheFile:
             connection.wal_checkpoint()
 
     def usage(self, origin: str) -> Usage:
-        """Return the cached and the pinned bytes of the origin with this id."""
-        sizes = dict(self._execute("select queue, size from totals where origin = ?", (origin,)))
+        """Return the cached and the pinned bytes of the origin with this id. Copies are left out."""
+        sizes = dict(self._execute(f"select queue, size from totals where origin = ? and {_NO_COPY}", (origin,)))
         return Usage(sum(sizes.values()), sum(sizes.get(queue, 0) for queue in self._queues.values()))
 
     def entry_up_to(self, name: Name) -> bytes | None:
@@ -294,17 +313,16 @@ class CacheFile:
         Each piece is keyed by the name of its first byte, and there may be gaps. Corrupt extents are deleted.
         """
         pieces = {}
-        query = "select id, start, length, file_size, checksum, value from items join contents using(id)"
-        rows: list[Any] = self._execute(f"{query} where {_OVERLAPPING}", (*name, stop)).fetchall()
-        for item, start, length, has_file, checksum, value in rows:
-            span, piece = range(max(name.start - start, 0), min(stop - start, length)), None
-            if checksum == _checksum(name.at(start), value):
-                piece = self._files.read(item, span, value) if has_file else value[span.start : span.stop]
-            if piece is not None and len(piece) == len(span):
-                pieces[name.at(start + span.start)] = piece
-            else:
-                self._delete("id = ?", item)
+        for row in self._overlapping(name, stop):
+            span = range(max(name.start, row.start), min(stop, row.stop))
+            for piece in self._read_row(name, row, [span]):
+                pieces[name.at(span.start)] = piece
         return pieces
+
+    def read_spans(self, name: Name, spans: Sequence[range]) -> list[bytes]:
+        """Return adjacent ranges of a body, which begin at `name.start`, or [] unless an intact extent has all."""
+        rows = self._overlapping(name, name.start + 1)
+        return self._read_row(name, rows[0], spans) if rows and spans[-1].stop <= rows[0].stop else []
 
     def take(self, name: Name, stop: int) -> bytes:
         """Delete the extent that begins at a name, and return its bytes up to `stop`, or b"" if there is none."""
@@ -332,7 +350,12 @@ class CacheFile:
         return True
 
     def change(
-        self, values: Mapping[Name, bytes], hit_bytes: Mapping[Name, int], limit_bytes: int, reserved_bytes: int = 0
+        self,
+        values: Mapping[Name, bytes],
+        hit_bytes: Mapping[Name, int],
+        limit_bytes: int,
+        reserved_bytes: int = 0,
+        copies: Collection[Name] = (),
     ) -> list[Name]:
         """Record hits, store extents, and evict down to `limit_bytes`. Return the evicted names.
 
@@ -340,6 +363,7 @@ class CacheFile:
             values: The bytes that begin at each name. Bodies never change, so only the missing bytes are stored.
             hit_bytes: The number of bytes that were read at each name since the last change.
             reserved_bytes: The amount by which registers and parts have lowered the limit, but not the index's share.
+            copies: The names of those `values` that are copies.
         """
         self._sweep()
         with self._connection:
@@ -347,7 +371,7 @@ class CacheFile:
                 f"update items set hit_bytes = min(hit_bytes + ?6, {HITS_MAX} * length) where {_OVERLAPPING}",
                 ((*name, name.start + 1, size_bytes) for name, size_bytes in hit_bytes.items()),
             )
-            unwritten = [file for name, value in values.items() for file in self._put(name, value)]
+            unwritten = [file for name, value in values.items() for file in self._put(name, value, name in copies)]
             evicted = self._evict(limit_bytes, limit_bytes + reserved_bytes)
             if shrinks := self.used_bytes + self.spare_bytes > limit_bytes + SPARE_BYTES_MAX:
                 self._execute("pragma incremental_vacuum").fetchall()
@@ -445,14 +469,14 @@ class CacheFile:
     def extents(self, origin: str, keys: KeyRange, limit: int) -> tuple[list[Extent], str]:
         """Return the extents of up to `limit` keys of a range, and the key before which the result is complete.
 
-        An extent whose file has disappeared is deleted, and left out.
+        An extent whose file has disappeared is deleted, and left out. Copies are left out too.
         """
         of_range, start, stop = f"from items where {_BELOW} and start >= 0", keys.start.encode(), keys.stop.encode()
         stop = (
             self._value(f"select distinct key {of_range} order by key limit 1 offset ?", origin, start, stop, limit)
             or stop
         )
-        query = f"select id, file_size, key, version, start, length, queue {of_range}"
+        query = f"select id, file_size, key, version, start, length, queue {of_range} and {_NO_COPY}"
         rows: list[Any] = self._execute(query, (origin, start, stop)).fetchall()
         found = []
         for item, has_file, key, version, at, length, queue in rows:
@@ -461,6 +485,24 @@ class CacheFile:
             else:
                 found.append(Extent(key.decode(), version, at, length, queue >= _Queue.FIRST_PIN))
         return found, stop.decode()
+
+    def _overlapping(self, name: Name, stop: int) -> list[_Row]:
+        query = "select id, start, start + length, file_size, checksum, value from items join contents using(id)"
+        return [*map(_Row._make, self._execute(f"{query} where {_OVERLAPPING}", (*name, stop)))]
+
+    def _read_row(self, body: Name, row: _Row, spans: Sequence[range]) -> list[bytes]:
+        """Return some ranges of a body from one of its extents. If the extent is corrupt, delete it and return []."""
+        within = [range(span.start - row.start, span.stop - row.start) for span in spans]
+        if row.checksum != _checksum(body.at(row.start), row.value):
+            pieces = []
+        elif row.file_bytes:
+            pieces = self._files.read(row.item, within, row.value)
+        else:
+            pieces = [row.value[span.start : span.stop] for span in within]
+        if [*map(len, pieces)] == [*map(len, spans)]:
+            return pieces
+        self._delete("id = ?", row.item)
+        return []
 
     def _pin_of(self, origin: str, keys: KeyRange) -> Reservation | None:
         return next((pin for pin in self._queues if pin.covers(origin, keys)), None)
@@ -544,14 +586,15 @@ class CacheFile:
             raise ValueError("an entry of the index fails its checksum")
         return value
 
-    def _put(self, name: Name, value: bytes) -> Iterator[tuple[int, bytes]]:
+    def _put(self, name: Name, value: bytes, is_copy: bool) -> Iterator[tuple[int, bytes]]:
         """Store the rows for one extent, and yield (item id, content) for each file still to be written."""
+        queue = _Queue.COPIES if is_copy else None
         for gap in self._gaps(name, name.start + len(value)):
             part, content = name.at(gap.start), value[gap.start - name.start : gap.stop - name.start]
             if len(gap) <= self._row_bytes_max:
-                self._insert(part, len(gap), content)
+                self._insert(part, len(gap), content, 0, queue)
             else:
-                yield self._insert(part, len(gap), checksums_of(content), disk_bytes(content)), content
+                yield self._insert(part, len(gap), checksums_of(content), disk_bytes(content), queue), content
 
     def _gaps(self, name: Name, stop: int) -> Iterator[range]:
         at, query = name.start, f"select start, start + length from items where {_OVERLAPPING} order by start"
@@ -607,7 +650,9 @@ class CacheFile:
     def _measure(self) -> None:
         self.spare_bytes = self._value("pragma freelist_count") * FILE_PAGE_BYTES
         rows_bytes = self._value("pragma page_count") * FILE_PAGE_BYTES - self.spare_bytes
-        self.used_bytes = rows_bytes + self._value("select coalesce(sum(file_size), 0) from totals")
+        sums = f"select coalesce(sum(file_size), 0), coalesce(sum(iif({_NO_COPY}, 0, size)), 0) from totals"
+        files_bytes, self.copies_bytes = self._value(sums)
+        self.used_bytes = rows_bytes + files_bytes
         self._measure_pins()
 
     def _measure_pins(self) -> None:
@@ -624,7 +669,7 @@ class CacheFile:
         while self.used_bytes > limit_bytes and (queue := self._queue_to_shorten(whole_bytes)) is not None:
             queued = "select id, hit_bytes / length, size, origin, key, version, start from items where queue = ?"
             item, hits, size_bytes, *name = self._value(f"{queued} order by position limit 1", queue)
-            if (queue is _Queue.SMALL and hits >= PROMOTION_HITS) or (queue in (_Queue.MAIN, _Queue.INDEX) and hits):
+            if hits >= (PROMOTION_HITS if queue is _Queue.SMALL else 1):
                 self._position += 1
                 target, hits = (_Queue.MAIN, 0) if queue is _Queue.SMALL else (queue, hits - 1)
                 requeued = (target, self._position, hits, item)
@@ -641,9 +686,11 @@ class CacheFile:
 
     def _queue_to_shorten(self, whole_bytes: int) -> _Queue | None:
         sizes = self._queue_sizes()
-        small_bytes, main_bytes, index_bytes = (
-            sizes.get(each, 0) for each in (_Queue.SMALL, _Queue.MAIN, _Queue.INDEX)
+        small_bytes, main_bytes, copies_bytes, index_bytes = (
+            sizes.get(each, 0) for each in (_Queue.SMALL, _Queue.MAIN, _Queue.COPIES, _Queue.INDEX)
         )
+        if copies_bytes > COPIES_SHARE * (small_bytes + main_bytes + copies_bytes):
+            return _Queue.COPIES
         if index_bytes > INDEX_SHARE * max(whole_bytes - sum(self.pins.held_bytes.values()), 0):
             return _Queue.INDEX
         if small_bytes > SMALL_SHARE * (small_bytes + main_bytes):

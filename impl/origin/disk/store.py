@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import apsw
 import structlog
@@ -30,6 +30,8 @@ from impl.storage.sqlite import log_end
 UNRECORDED_HITS_MAX: Final = 4096
 """The number of items with unrecorded hits at which the hits are written without waiting for the next change."""
 PUTS_BEHIND_MAX: Final = 8
+OFFERS_PER_COPY: Final = 10
+"""The number of offered copies of which a full cache stores one. Popular bodies soon get in, and scans write little."""
 ITEM_MEMORY_BYTES: Final = 400
 SHRINK_BYTES: Final = 16 * 1024 * 1024
 """The maximum amount by which one change shrinks the cache, if the limit has fallen or the disk is nearly full."""
@@ -37,6 +39,12 @@ _FAILED: Final = "its cache has failed"
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
+
+
+class _Put(NamedTuple):
+    values: Mapping[Name, bytes]
+    hit_bytes: Counter[Name]
+    are_copies: bool
 
 
 class CacheStore:
@@ -59,7 +67,7 @@ class CacheStore:
         self.pins = PinSpace()
         """The space of the pins after the last operation. It has no pins until the file has been opened."""
         self.changes = ChangeLog(advanced.cache_generations_max)
-        self.used_bytes = 0
+        self.used_bytes = self.copies_bytes = 0
         self.evicted_bytes = 0
         self.trouble: str | None = None
         """The reason why the last operation on the file failed, or None."""
@@ -75,7 +83,9 @@ class CacheStore:
         self._file: CacheFile | None = None
         self._is_used = self._has_more_to_free = self._is_closed = False
         self._recent: OrderedDict[Name, bytes] = OrderedDict()
-        self._recent_bytes = self._puts = 0
+        self._recent_bytes = self._puts = self._offers = 0
+        self._wanted_bytes = limit_bytes
+        """The limit at the last change, which allows for `reserved_bytes` and for the free space of the disk."""
         self._reading: dict[Name, object] = {}
         self._hit_bytes: Counter[Name] = Counter()
 
@@ -114,8 +124,16 @@ class CacheStore:
             self._count_hit(each, len(piece))
         return found
 
-    def put(self, values: Mapping[Name, bytes]) -> Awaitable[object]:
-        """Store runs of whole pages, and evict as needed.
+    async def read_spans(self, name: Name, spans: Sequence[range], *, is_hit: bool) -> list[bytes]:
+        """Return adjacent ranges of a body as `CacheFile.read_spans` does. `is_hit` is as for `read`."""
+        size_bytes = spans[-1].stop - name.start
+        pieces = await self._query(lambda file: file.read_spans(name, spans), list[bytes](), size_bytes)
+        if pieces and is_hit:
+            self._count_hit(name, size_bytes)
+        return pieces
+
+    def put(self, values: Mapping[Name, bytes], *, are_copies: bool = False) -> Awaitable[object]:
+        """Store runs of whole pages, and evict as needed. `file.py` says how copies are treated.
 
         Later calls see the change at once. Once the result has been awaited, it survives the end of the process.
         """
@@ -126,7 +144,7 @@ class CacheStore:
         if self._is_closed:
             return _done(None)
         hit_bytes, self._hit_bytes = self._hit_bytes, Counter()
-        changed = self.steps.change(self._put_all, (values, hit_bytes), sum(map(len, values.values())))
+        changed = self.steps.change(self._put_all, _Put(values, hit_bytes, are_copies), sum(map(len, values.values())))
         changed.add_done_callback(self._changed)
         self._puts += 1
         return changed
@@ -136,6 +154,16 @@ class CacheStore:
         stored = self.put(values)
         if self._puts > PUTS_BEHIND_MAX:
             await stored
+
+    def offer_copy(self, name: Name, content: bytes) -> None:
+        """Store a copy of pages that another node caches, in the background.
+
+        The copy is ignored if the disk is busy, and usually also if the cache is full (OFFERS_PER_COPY).
+        """
+        self._offers += 1
+        fits = self.used_bytes + len(content) <= self._wanted_bytes
+        if self._puts < PUTS_BEHIND_MAX and (fits or self._offers % OFFERS_PER_COPY == 0):
+            self.put({name: content}, are_copies=True)
 
     async def take(self, name: Name, stop: int) -> bytes:
         """Delete the extent that begins at a name, and return its bytes up to `stop`, or b"" if there is none."""
@@ -286,6 +314,7 @@ class CacheStore:
             file = self._file or self._open()
             result = operation(file)
             self.used_bytes, self.trouble, self.pins = file.used_bytes, file.trouble, file.pins
+            self.copies_bytes = file.copies_bytes
             self.evicted_bytes, file.evicted_bytes = self.evicted_bytes + file.evicted_bytes, 0
             return result
         except (apsw.Error, OSError, ValueError, TypeError) as error:  # the last two come from damaged rows
@@ -300,18 +329,19 @@ class CacheStore:
                 self._delete_file()
             return if_lost
 
-    def _put_all(self, puts: Sequence[tuple[Mapping[Name, bytes], Counter[Name]]]) -> list[list[Name]]:
+    def _put_all(self, puts: Sequence[_Put]) -> list[list[Name]]:
         """Execute some calls of `put` in one transaction. The result of the last one has the evicted names."""
         values, hit_bytes = dict[Name, bytes](), Counter[Name]()
-        for some, hits in puts:
+        for some, hits, _ in puts:
             values |= {name: max(values.get(name, b""), value, key=len) for name, value in some.items()}
             hit_bytes.update(hits)
+        copies = values.keys() - {name for put in puts if not put.are_copies for name in put.values}
 
         def change(file: CacheFile) -> list[Name]:
             fitting_bytes = self._limit_pins(file)
-            wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
+            self._wanted_bytes = wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
             step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
-            evicted = file.change(values, hit_bytes, step_bytes, self.reserved_bytes)
+            evicted = file.change(values, hit_bytes, step_bytes, self.reserved_bytes, copies)
             self._has_more_to_free = (bool(evicted) and step_bytes > wanted_bytes) or not file.is_swept
             return evicted
 
@@ -340,7 +370,7 @@ class CacheStore:
 
     def _close_file(self) -> None:
         connection, self._connection, self._file = self._connection, None, None
-        self.pins = PinSpace()
+        self.pins, self.copies_bytes = PinSpace(), 0
         if connection is not None:
             with suppress(apsw.Error):
                 connection.close(True)

@@ -160,6 +160,20 @@ class Blocks:
         """Execute a call as `read` does if each page is cached or being fetched for a client, or else return None."""
         return await self._read(call, may_fetch=False)
 
+    async def read_pieces(self, call: ReadPages, piece_bytes: int) -> dict[range, bytes]:
+        """Return a call's range in pieces of `piece_bytes` by their offsets, so that sending them needs no copy.
+
+        The result is empty unless the call asks for the content of whole pages that are stored together.
+        """
+        name = self._name(call.body, call.start)
+        if call.is_prefetch or name in self._fetches or not self.is_aligned(call.body, range(call.start, call.stop)):
+            return {}
+        spans = [range(at, min(at + piece_bytes, call.stop)) for at in range(call.start, call.stop, piece_bytes)]
+        pieces = await self._store.read_spans(name, spans, is_hit=not call.is_continued)
+        if pieces and self._trace.is_on:
+            self._trace.sent(call.body, call.start, b"".join(pieces))
+        return dict(zip(spans, pieces, strict=False))
+
     def rounded(self, span: range) -> range:
         """Return the bytes of the pages that a range touches. The result may reach beyond the end of a body."""
         return _rounded(span, self.page_bytes)
@@ -204,6 +218,11 @@ class Blocks:
             pages = call.content[start - call.start : stop - call.start]
             self._trace.fetched(call.body, start, pages)
             await self._store.put_behind({self._name(call.body, start): pages})
+
+    def offer_copy(self, body: Body, content: bytes) -> None:
+        """Offer the store a copy of a whole body, which has one block that another node caches."""
+        self._trace.fetched(body, 0, content)
+        self._store.offer_copy(self._name(body, 0), content)
 
     async def rename(self, extent: Name, body: Body, span: range) -> bool:
         """Make an extent of the store the pages `span` of a body, and return whether that was possible."""

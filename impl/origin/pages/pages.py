@@ -4,6 +4,10 @@ Each block is kept by one node, chosen by rendezvous hashing, so the cluster fet
 down, the next one fetches it. Nodes may disagree about this: that costs a fetch, and nothing else. If that
 fetch fails, the node looks for the pages on the next nodes.
 
+A client's read of a whole body of one block also leaves a copy on the client's node, as in groupcache, because the
+transfer between nodes would take about as long as the rest of a hit. Pages are named by their version, so a copy is
+never stale. Ranges leave no copies, because an origin's corrupt bytes may be noticed only at the end of the body.
+
 Read-ahead only has to hide the time that a request takes to begin. A block is therefore requested shortly before its
 reader is expected to reach it: several blocks at once on a fast link, and one after the other on a slow one. The
 reader's pace already limits these requests, so those of a client do not also wait for the link's window to grow.
@@ -24,8 +28,9 @@ from impl.base.errors import AmberioError
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import IN_BACKGROUND, note_miss
 from impl.node.context import NodeContext
-from impl.node.parts.uploads import MID_STREAM_WAIT_S, LentPart
+from impl.node.parts.uploads import MID_STREAM_WAIT_S, Fetched, LentPart
 from impl.origin.client.admission import LIMIT_MAX
+from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import Body, CacheCalls, DropPages, Key, PagesRead, PeekPages, PutPages, ReadPages, Urgency
 from impl.protocol.cache import partition_of
 
@@ -67,7 +72,7 @@ class _LentBlock(LentPart):
     arrived, and then asks for the memory and the bytes again.
     """
 
-    def __init__(self, budget: Budget, call: ReadPages, ask: Callable[[ReadPages], Awaitable[bytes]]) -> None:
+    def __init__(self, budget: Budget, call: ReadPages, ask: Callable[[ReadPages], Awaitable[Fetched]]) -> None:
         super().__init__(budget, range(call.start, call.stop), self._fetch_unless_recalled)
         self.call = call
         self._ask = ask
@@ -87,7 +92,7 @@ class _LentBlock(LentPart):
         await self._ask(replace(self.call, is_prefetch=True))
         return await super().piece(start, end, wait_s)
 
-    async def _fetch_unless_recalled(self) -> bytes:
+    async def _fetch_unless_recalled(self) -> Fetched:
         """Return the first bytes, or raise TimeoutError if their memory is recalled during the wait for the origin.
 
         The memory is recalled only once, because the cache may have no space to keep the block.
@@ -115,10 +120,11 @@ class _LentBlock(LentPart):
 class Pages:
     """The reading side of the page cache, which gets each block of a body from the node that caches it.
 
-    The blocks that readers hold in memory count against `budget`.
+    The blocks that readers hold in memory count against `budget`. `blocks` are this node's own, and its copies.
     """
 
-    def __init__(self, context: NodeContext, calls: CacheCalls, budget: Budget) -> None:
+    def __init__(self, context: NodeContext, calls: CacheCalls, budget: Budget, blocks: Blocks) -> None:
+        self._blocks = blocks
         self._advanced = advanced = context.settings.advanced
         self._request_s = context.timing.request_s
         self.calls = calls
@@ -150,13 +156,13 @@ class Pages:
                 self._read_ahead(window, start + pace.ahead_bytes if urgency == "client" else stop, stop)
                 part = window[0]
                 part.call = replace(part.call, urgency=urgency)
-                piece = b""
+                piece, end = b"", min(start + self._advanced.piece_bytes, part.call.stop)
                 if not (part.is_waiting and urgency == "client"):  # Otherwise its call would wait for the whole block.
-                    piece = await part.piece(start, min(start + self._advanced.piece_bytes, part.call.stop), wait_s)
+                    piece = await part.piece(start, end, wait_s)
                 start += len(piece)
                 if start == part.call.stop:
                     window.popleft().close()
-                elif not piece:
+                elif start < end:  # A part is asked only for pieces at fixed offsets from its start.
                     part.close()
                     window[0] = self._lend(replace(part.call, start=start, is_continued=True))
                 if piece:
@@ -227,7 +233,13 @@ class Pages:
             window.append(self._lend(ReadPages(last.body, span.start, span.stop, last.urgency)))
             window[-1].read_ahead()
 
-    async def _read_block(self, call: ReadPages) -> bytes:
+    async def _read_block(self, call: ReadPages) -> Fetched:
+        """Return the first bytes of a call's range. Those on this node's disk come as the pieces that `read` yields."""
+        size_bytes, is_ours = call.stop - call.start, self.nodes_for(call.body, call.start)[0] == self.calls.node_id
+        is_copied = not is_ours and size_bytes == call.body.size_bytes and call.urgency == "client"
+        may_be_here = is_copied or (is_ours and size_bytes > self._advanced.piece_bytes)
+        if may_be_here and (pieces := await self._blocks.read_pieces(call, self._advanced.piece_bytes)):
+            return pieces
         try:
             result = await unless_client_leaves(self._ask(call))
         except AmberioError:
@@ -235,6 +247,8 @@ class Pages:
             raise
         if not result.is_hit:
             note_miss()
+        if is_copied and len(result.content) == size_bytes:
+            self._blocks.offer_copy(call.body, result.content)
         return result.content
 
     async def _ask(self, call: ReadPages) -> PagesRead:

@@ -6,6 +6,7 @@ import resource
 import threading
 from collections.abc import Sequence
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 import apsw
@@ -22,7 +23,8 @@ from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name
 from impl.origin.disk.pins import ChangeLog, PinSpace, Reservation
 from impl.origin.disk.steps import STEP_BYTES_MAX, Steps
-from impl.origin.disk.store import CacheStore
+from impl.origin.disk.store import OFFERS_PER_COPY, CacheStore
+from impl.protocol.key_ranges import below
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
 PAGE_BYTES = ADVANCED_DEFAULTS.cache_page_bytes
@@ -91,6 +93,59 @@ def test_pages_are_kept_once_however_they_overlap_and_damage_costs_only_a_refill
     rig.file.change({BODY: CONTENT}, {}, GIB)
     assert pages_found(0, len(CONTENT)) == list(range(0, len(CONTENT), PAGE_BYTES))
     assert rig.disk_bytes() <= rig.file.used_bytes + rig.file.spare_bytes <= 1.2 * len(CONTENT)
+
+
+@pytest.mark.gate
+def test_ranges_are_read_only_from_an_intact_extent_that_has_all_of_them() -> None:
+    rig, stop = Rig(), 9 * PAGE_BYTES
+    rig.file.change({BODY.at(PAGE_BYTES): CONTENT[PAGE_BYTES:stop]}, {}, GIB)
+
+    def read(*offsets: int) -> list[bytes]:
+        return rig.file.read_spans(BODY.at(offsets[0]), [range(*pair) for pair in pairwise(offsets)])
+
+    offsets = (2 * PAGE_BYTES + 1, 4 * PAGE_BYTES, stop - 5, stop)
+    assert read(0, stop) == read(PAGE_BYTES, stop + 1) == []
+    assert read(*offsets) == [CONTENT[start:end] for start, end in pairwise(offsets)]
+    ((file, content),) = rig.files().items()
+    rig.disk.write(file, content[:-PAGE_BYTES] + bytes(PAGE_BYTES))
+    assert read(*offsets) == [] and not rig.files()
+
+
+@pytest.mark.gate
+def test_copies_displace_only_their_share_and_a_used_one_stays() -> None:
+    file, limit_bytes, value = Rig().file, 16 * MIB, bytes(3 * PAGE_BYTES)
+    own, copies = ([BODY._replace(key=b"%b%d" % (kind, number)) for number in range(85)] for kind in (b"own", b"copy"))
+    for name in copies:
+        file.change({name: value}, {}, limit_bytes, copies=[name])
+    assert 0.9 * limit_bytes < file.copies_bytes <= file.used_bytes
+    assert file.usage(BODY.origin).cached_bytes == 0 and not file.extents(BODY.origin, below(""), 100)[0]
+    for name in own[:78]:
+        file.change({name: value}, {copies[10]: len(value)}, limit_bytes)
+    for name in copies[11:]:
+        file.change({name: value}, {copies[10]: len(value)}, limit_bytes, copies=[name])
+    assert all(file.read(name, len(value)) for name in (*own[:78], copies[10]))
+    file.change(dict.fromkeys(own, value), {}, limit_bytes)
+    assert 0.03 * limit_bytes < file.copies_bytes <= 0.05 * limit_bytes
+
+
+@pytest.mark.gate
+def test_a_full_cache_stores_few_of_the_copies_that_it_is_offered(tmp_path: Path) -> None:
+    async def stored(store: CacheStore, kind: bytes) -> int:
+        count = 0
+        for name in (BODY._replace(key=b"%b%d" % (kind, number)) for number in range(2 * OFFERS_PER_COPY)):
+            store.offer_copy(name, CONTENT)
+            count += bool(await store.read(name, len(CONTENT), is_hit=False))
+        return count
+
+    async def check() -> None:
+        store = CacheStore(tmp_path / "cache.db", RealDisk(), GIB, lambda: GIB, ADVANCED_DEFAULTS)
+        assert await stored(store, b"early") == 2 * OFFERS_PER_COPY
+        store.reserved_bytes = GIB - store.used_bytes
+        await store.put({})
+        assert await stored(store, b"late") == 2
+        await store.close()
+
+    asyncio.run(check())
 
 
 def test_an_extent_is_renamed_with_its_file_unless_it_is_damaged_or_would_overlap_another() -> None:

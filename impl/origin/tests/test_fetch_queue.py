@@ -35,7 +35,7 @@ class TwoNodes:
         self.blocks: Blocks = Blocks(
             store, calls, self._fetch, lambda _: downloads, AdvancedSettings(), NoTrace(), PAGE_BYTES
         )
-        self._pages = Pages(context, calls, Budget(1, "bytes"))
+        self._pages = Pages(context, calls, Budget(1, "bytes"), self.blocks)
 
     def read(self, key: str, origin_id: str = "slow") -> asyncio.Task[None]:
         return asyncio.create_task(self._pages.prefetch(Body("bucket", origin_id, key, "etag", PAGE_BYTES), 0, 1))

@@ -218,7 +218,8 @@ class CacheLimit(Job):
         return self._rows_bytes > self._full_bytes / 2 or self._rows_bytes + self._parts_bytes > self._full_bytes
 
     def _bounds_of_parts(self) -> tuple[int, int]:
-        pages_bytes = max(self._pages.used_bytes - sum(self._pages.pins.held_bytes.values()), 0)
+        pages = self._pages
+        pages_bytes = max(pages.used_bytes - pages.copies_bytes - sum(pages.pins.held_bytes.values()), 0)
         left_bytes = (1 - PAGES_SHARE_MIN) * self._limit_bytes - pages_bytes - self._rows_bytes
         return self._parts_bytes, int(max(left_bytes, PARTS_SHARE_MIN * self._limit_bytes))
 
