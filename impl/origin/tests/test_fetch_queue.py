@@ -1,6 +1,7 @@
-"""A queued fetch from an origin is kept only while a reader on some node still waits for it."""
+"""A queued fetch is kept only while a reader on some node waits for it, and a reader survives losing its memory."""
 
 import asyncio
+import random
 from collections.abc import Awaitable
 from unittest.mock import AsyncMock, Mock
 
@@ -12,7 +13,7 @@ from impl.config.limits import AdvancedSettings
 from impl.origin.client.admission import TransferLimit
 from impl.origin.pages import blocks
 from impl.origin.pages.blocks import Blocks, Pieces
-from impl.origin.pages.calls import Body, NodeCalls, ReadPages
+from impl.origin.pages.calls import Body, NodeCalls, PagesRead, ReadPages
 from impl.origin.pages.pages import Pages
 from impl.tests.waiting import LoopClock, run_in_idle_time
 from impl.tracing.tracer import NoTrace
@@ -76,4 +77,23 @@ def test_the_queue_of_one_origin_leaves_space_for_another(monkeypatch: pytest.Mo
         await asyncio.gather(*readers)
 
     monkeypatch.setattr(blocks, "PENDING_PAGES_MAX", 8)
+    run_in_idle_time(check())
+
+
+def test_a_reader_that_loses_its_memory_after_the_first_page_continues_from_the_stored_block() -> None:
+    content, budget = random.Random(1).randbytes(12 * PAGE_BYTES), Budget(1, "bytes")
+    store = AsyncMock(read_spans=AsyncMock(return_value=[]))
+    calls = Mock(node_id="n1", by_preference=lambda _: ["n1"])
+    calls.ask_first = AsyncMock(return_value=PagesRead(content[:PAGE_BYTES], is_hit=False))
+    own = Blocks(store, calls, Mock(), Mock(), AdvancedSettings(), NoTrace(), PAGE_BYTES)
+
+    async def check() -> None:
+        pages = Pages(Mock(settings=Mock(advanced=AdvancedSettings())), calls, budget, own)
+        pieces = pages.read(Body("bucket", "origin", "key", "etag", len(content)), 0, len(content))
+        first = await anext(pieces)
+        await (other := budget.loan(lambda: False)).take(1, 10)
+        other.give_back()
+        store.read_spans.side_effect = lambda _, spans, is_hit: [content[span.start : span.stop] for span in spans]
+        assert b"".join([first, *[piece async for piece in pieces]]) == content
+
     run_in_idle_time(check())
