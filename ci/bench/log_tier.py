@@ -32,8 +32,8 @@ from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment
 from impl.config.schema import MIB
 from impl.host.event_loop import YOUNG_OBJECTS_MAX
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.bucket.tests.rig import open_directory
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.tests.rig import open_directory
 from impl.storage import engines
 from impl.storage.engine import Batch, Put
 from impl.storage.memory import MemoryQuota

@@ -23,7 +23,7 @@ from typing import Any, Final
 from ci.bench.load import KEY_ID, SECRET, Load, put_blobs, send_once
 from ci.bench.stores import daemons
 from impl.base.errors import NotAtOrigin
-from impl.origin.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.retries import OriginLimits
 from integration.origin.buckets import open_s3
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.other_stores import minio

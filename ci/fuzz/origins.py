@@ -10,18 +10,18 @@ import apsw
 
 from impl.base.environment import RealClock, RealDisk
 from impl.base.errors import InvalidArgument, OriginError, RangeNotSatisfiable
-from impl.origin.bucket.interface import ListOptions, OriginCondition
-from impl.origin.bucket.s3 import S3Bucket
-from impl.origin.client.client import OriginClient
-from impl.origin.client.cursors import Reach
-from impl.origin.client.link import OriginLink
-from impl.origin.client.requests import OriginRequest, parse
-from impl.origin.client.transport import HttpRequest
-from impl.origin.definition import Location, Origin
-from impl.origin.disk.extents import ExtentFiles
-from impl.origin.disk.file import CacheFile
-from impl.origin.disk.pins import ChangeLog
-from impl.origin.index.table import IndexTable
+from impl.origin.cache.disk.extents import ExtentFiles
+from impl.origin.cache.disk.file import CacheFile
+from impl.origin.cache.disk.pins import ChangeLog
+from impl.origin.cache.index.table import IndexTable
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.bucket.interface import ListOptions, OriginCondition
+from impl.origin.remote.bucket.s3 import S3Bucket
+from impl.origin.remote.client.client import OriginClient
+from impl.origin.remote.client.cursors import Reach
+from impl.origin.remote.client.link import OriginLink
+from impl.origin.remote.client.requests import OriginRequest, parse
+from impl.origin.remote.client.transport import HttpRequest
 from impl.origin.shared.lists import list_page
 from impl.origin.shared.misses import describe
 from impl.origin.tests.test_responses import Arriving

@@ -36,7 +36,7 @@ from impl.api.s3.wire.tests.test_forms_policy import signed
 from impl.base.environment import RealRandom
 from impl.base.errors import AmberioError
 from impl.base.model import Head
-from impl.origin.events.notifications import changed_keys
+from impl.origin.shared.events.notifications import changed_keys
 from impl.origin.tests import events
 
 PIECE_BYTES: Final = 7

@@ -435,7 +435,7 @@ class ForeignCheckpoint(Unrecoverable):
 
 
 Classification = Literal["answer", "refusal", "outage", "unknown"]
-"""The four ways in which a request to an origin can end, as explained in `impl/origin/client/responses.py`."""
+"""The four ways in which a request to an origin can end, as explained in `impl/origin/remote/client/responses.py`."""
 
 
 class OriginReply(NamedTuple):

@@ -20,8 +20,8 @@ from impl.cli.declarations import parse_duration, parse_size
 from impl.cli.http import CommandError
 from impl.cli.program import warn
 from impl.config.tiers import Mode
-from impl.origin.definition import AccessKey, Origin
-from impl.origin.options import OPTIONS, Option
+from impl.origin.definition.options import OPTIONS, Option
+from impl.origin.definition.origin import AccessKey, Origin
 
 SOURCES: Final = "nodes, anonymous, env, profile:NAME, file:PATH, or - for standard input"
 _ASSIGNMENT: Final = re.compile(

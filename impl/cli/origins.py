@@ -23,9 +23,9 @@ from impl.cli.output import moment, table
 from impl.cli.program import warn
 from impl.cli.session import TIMEOUT_S, Session
 from impl.host.progress import ProgressStep, progress
-from impl.origin.definition import Detachment, StoredKey
-from impl.origin.pages.calls import NodeReport
-from impl.origin.progress import Progress
+from impl.origin.cache.calls.operations import NodeReport
+from impl.origin.definition.origin import Detachment, StoredKey
+from impl.origin.remote.progress import Progress
 from impl.services.buckets.transfers import TransferProgress
 
 

@@ -120,7 +120,7 @@ class FrameKind(IntEnum):
     KNOWN = 25  # AskKnown -> KnownPage
     WATERMARKS = 27  # those of the sender's disks, by name; sent to the dialler of a link when one has risen
     # the cache
-    CACHE = 26  # see impl/origin/pages/calls.py; a response with pages is PART_FOLLOWS
+    CACHE = 26  # see impl/origin/cache/calls.py; a response with pages is PART_FOLLOWS
 
 
 Deletions = list[tuple[str, Ballot]]

@@ -160,7 +160,7 @@ class Settings(Section, frozen=True):
     def shipping(self) -> ShippingSettings:
         """The limits for shipping to exclusive origins, from the section `archive`.
 
-        `impl/origin/configured.py` reads the rest of that section.
+        `impl/origin/definition/configured.py` reads the rest of that section.
         """
         return self.archive
 

@@ -12,15 +12,15 @@ from impl.base.errors import OriginUnavailable
 from impl.node.context import NodeContext
 from impl.node.node import Node
 from impl.node.register_store import RegisterStore
-from impl.origin.bucket.tree import check_root
-from impl.origin.cache import Cache, open_store
-from impl.origin.connections import Origins, Unseal
-from impl.origin.environment import OriginEnvironment
-from impl.origin.exclusive.fetcher import Fetcher
-from impl.origin.exclusive.order.backlog import Backlogs
+from impl.origin.exclusive.reading.fetcher import Fetcher
 from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.shipping.order.backlog import Backlogs
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import was_there_before
+from impl.origin.node_cache import Cache, open_store
+from impl.origin.remote.bucket.tree import check_root
+from impl.origin.remote.connections import Origins, Unseal
+from impl.origin.remote.environment import OriginEnvironment
 
 
 @dataclass(frozen=True)

@@ -1,14 +1,19 @@
 """Serves all calls of other nodes about origins, and runs the operations that an operator applies to every node."""
 
 from impl.node.context import NodeContext
-from impl.origin.cache import Cache
-from impl.origin.disk.file import Usage
-from impl.origin.exclusive.order.backlog import Backlogs
+from impl.origin.cache.calls.common import Key
+from impl.origin.cache.calls.lookups import LookUpPath
+from impl.origin.cache.calls.operations import AwaitTurn, Drop, NodeReport, Report
+from impl.origin.cache.calls.pages import DropProvisional
+from impl.origin.cache.calls.pins import PinCall
+from impl.origin.cache.calls.shipping import Barrier, ListBacklog, ListShipments
+from impl.origin.cache.calls.transport import NodeCalls, OriginCall
+from impl.origin.cache.disk.file import Usage
+from impl.origin.exclusive.shipping.order.backlog import Backlogs
 from impl.origin.exclusive.tiering import Tiering
-from impl.origin.pages import calls
-from impl.origin.pages.calls import Key, NodeCalls, NodeReport, OriginCall
+from impl.origin.node_cache import Cache
 from impl.origin.pins.service import Pins
-from impl.origin.progress import SAMPLE_S, Sampler
+from impl.origin.remote.progress import SAMPLE_S, Sampler
 
 
 class CacheService:
@@ -36,9 +41,7 @@ class CacheService:
         Returns:
             The total bytes freed, and the error message of each failed node by its id.
         """
-        sizes, failed = await self._calls.ask_each(
-            dict.fromkeys(self._calls.nodes(), calls.Drop(prefix, with_pages)), int
-        )
+        sizes, failed = await self._calls.ask_each(dict.fromkeys(self._calls.nodes(), Drop(prefix, with_pages)), int)
         if failed and not with_pages:
             await self.cache.index.overrule(failed)
         return sum(sizes.values()), failed
@@ -52,7 +55,7 @@ class CacheService:
         pins.
         """
         return await self._calls.ask_each(
-            dict.fromkeys(self._calls.nodes(), calls.Report(bucket, origin_id, probes)), NodeReport
+            dict.fromkeys(self._calls.nodes(), Report(bucket, origin_id, probes)), NodeReport
         )
 
     async def _until_sample(self) -> None:
@@ -62,27 +65,27 @@ class CacheService:
 
     async def _respond(self, call: OriginCall) -> object:
         match call:
-            case calls.LookUpPath():
+            case LookUpPath():
                 return await self._tiering.look_up(call.path)
-            case calls.Drop():
+            case Drop():
                 return await self._drop(call)
-            case calls.Report():
+            case Report():
                 return await self._report(call)
-            case calls.Barrier() | calls.ListBacklog():
+            case Barrier() | ListBacklog():
                 return await self._backlogs.respond(call)
-            case calls.ListShipments():
+            case ListShipments():
                 return await self._tiering.running.respond(call)
-            case calls.AwaitTurn():
+            case AwaitTurn():
                 return await self.cache.turns.respond(call)
-            case _ if isinstance(call, calls.PinCall):
+            case _ if isinstance(call, PinCall):
                 return await self.pins.respond(call)
             case _:
                 return await self.cache.respond(call)
 
-    async def _drop(self, call: calls.Drop) -> int:
+    async def _drop(self, call: Drop) -> int:
         cache = self.cache
         if call.with_pages:
-            await cache.respond(calls.DropProvisional(call.prefix))
+            await cache.respond(DropProvisional(call.prefix))
         elif link := cache.origins.links.get(call.prefix.bucket):
             link.cursors.clear()
         origin = await self.pins.holder.apply(call.prefix.bucket)
@@ -94,7 +97,7 @@ class CacheService:
             return await cache.replica.drop(call) + await self._tiering.drop(prefix, call.with_pages)
         return await cache.replica.drop(call)
 
-    async def _report(self, call: calls.Report) -> NodeReport:
+    async def _report(self, call: Report) -> NodeReport:
         origins, store = self.cache.origins, self.cache.store
         origin = await self.pins.holder.apply(call.bucket)
         if origin and origin.in_use and (call.probes or origins.link(call.bucket).needs_probe):

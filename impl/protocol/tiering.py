@@ -39,7 +39,7 @@ from impl.protocol.versions import has_history
 class Seen(msgspec.Struct, frozen=True):
     """The result of probing one key at an origin, including the label that a cluster attaches to shipped objects.
 
-    impl/origin/bucket/records.py describes the records to which some fields refer.
+    impl/origin/remote/bucket/records.py describes the records to which some fields refer.
 
     Attributes:
         generation: The object's generation, or 0 if this cluster did not write the object.

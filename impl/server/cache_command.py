@@ -29,8 +29,8 @@ from impl.cli.program import NODE_EXIT_CODES, Command, Host, HttpWorkers, NodeCo
 from impl.cli.session import Session
 from impl.config.storage import DEFAULT_KEY
 from impl.host.progress import progress
-from impl.origin.definition import Location, Origin
-from impl.origin.options import OriginOptions, edited
+from impl.origin.definition.options import OriginOptions, edited
+from impl.origin.definition.origin import Location, Origin
 from impl.server import quickstart
 from impl.server.cache_keys import admin_key_lines, admin_session, client_key_lines, stored_client_key
 from impl.server.quickstart import QuickstartOptions, TrialDirectory

@@ -19,7 +19,7 @@ from impl.access.credentials import Credential
 from impl.base.errors import ConfigError
 from impl.cli.iam_client import Iam, exports
 from impl.cli.session import Session
-from impl.origin.definition import ALL_BUCKETS, Origin
+from impl.origin.definition.origin import ALL_BUCKETS, Origin
 from impl.server.quickstart import TrialDirectory, shell_setup, write_private
 
 _POLICY_NAME: Final = "cached-bucket"

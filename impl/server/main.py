@@ -42,8 +42,8 @@ from impl.host.systemd import report_started
 from impl.job_processes.pool import WorkerPool
 from impl.node.environment import NodeEnvironment
 from impl.node.runtime import NodeRuntime
-from impl.origin.connections import Origins
-from impl.origin.environment import origin_environment
+from impl.origin.remote.connections import Origins
+from impl.origin.remote.environment import origin_environment
 from impl.server import logging as logs
 from impl.server.account_names import AccountNames
 from impl.server.components import COMPONENTS, MISSING

@@ -14,7 +14,7 @@ from impl.base.model import SYSTEM_START
 from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
 from impl.origin.access import OriginAccess
-from impl.origin.configured import default_origin
+from impl.origin.definition.configured import default_origin
 from impl.protocol.operations import Condition
 from impl.storage.layout import NEEDS_ORIGIN
 from impl.storage.records import FIRST

@@ -33,14 +33,14 @@ from impl.host.event_loop import run
 from impl.host.printable import printable
 from impl.host.progress import progress
 from impl.node.startup.settings_record import has_confirmed_settings
-from impl.origin.bucket.fence import read_fence
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.client.probe import region_of
-from impl.origin.configured import configured_key, default_origin
-from impl.origin.connections import without_links
-from impl.origin.connector import Connector, machine_connector
-from impl.origin.definition import SITE_START, Location, Origin
-from impl.origin.options import OPTIONS, OriginOptions, edited
+from impl.origin.definition.configured import configured_key, default_origin
+from impl.origin.definition.options import OPTIONS, OriginOptions, edited
+from impl.origin.definition.origin import SITE_START, Location, Origin
+from impl.origin.remote.bucket.fence import read_fence
+from impl.origin.remote.bucket.interface import OriginBucket
+from impl.origin.remote.client.probe import region_of
+from impl.origin.remote.connections import without_links
+from impl.origin.remote.connector import Connector, machine_connector
 from impl.server import quickstart, recover_config
 from impl.server.cache_command import Size, select_profile
 from impl.server.cache_keys import admin_key_lines, admin_session, client_key_lines

@@ -12,8 +12,8 @@ from impl.base.errors import ConfigError
 from impl.config.settings import Settings
 from impl.config.source import Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
-from impl.origin.configured import default_origin
-from impl.origin.definition import Location
+from impl.origin.definition.configured import default_origin
+from impl.origin.definition.origin import Location
 from impl.server.components import SETTINGS_SECTIONS, refuse_missing_components
 from impl.server.config_file import examine, settings_of
 

@@ -73,15 +73,15 @@ from impl.node.startup.bootstrap import Uninitialised
 from impl.node.startup.opening import open_node
 from impl.node.topology import addresses
 from impl.origin.access import OriginAccess, open_origins
-from impl.origin.connections import Origins
-from impl.origin.environment import OriginEnvironment
-from impl.origin.exclusive.backfill import Backfill
-from impl.origin.exclusive.import_pass import ImportPass
-from impl.origin.exclusive.on_demand import OnDemandHeads
+from impl.origin.exclusive.recovery.import_pass import ImportPass
 from impl.origin.exclusive.store import OriginStore
 from impl.origin.exclusive.tiering import Tiering
+from impl.origin.exclusive.transfer.backfill import Backfill
+from impl.origin.exclusive.transfer.on_demand import OnDemandHeads
 from impl.origin.exclusive.transfer.transferrer import Transferrer
 from impl.origin.pins.service import Pins
+from impl.origin.remote.connections import Origins
+from impl.origin.remote.environment import OriginEnvironment
 from impl.origin.service import CacheService
 from impl.protocol.operations import Delete, Mark, Write
 from impl.server.components import ADMIN_ENDPOINTS, ADMIN_SECTIONS, lender, open_log, s3_operations, tables

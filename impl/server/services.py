@@ -24,9 +24,9 @@ from impl.config.settings import Settings
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
-from impl.origin.cache import Cache
-from impl.origin.configured import default_origin, default_origin_ids
-from impl.origin.interface import TieredNode
+from impl.origin.definition.configured import default_origin, default_origin_ids
+from impl.origin.definition.interface import TieredNode
+from impl.origin.node_cache import Cache
 from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.rotation import Rotation

@@ -1,4 +1,4 @@
-"""Combines a server's stores into the single node that its services use (see impl/origin/interface.py)."""
+"""Combines a server's stores into the single node that its services use (see impl/origin/definition/interface.py)."""
 
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, Self
@@ -8,8 +8,8 @@ from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
 from impl.node.node import Node
 from impl.node.store import ObjectStore
+from impl.origin.definition.interface import Lag, OriginTrouble
 from impl.origin.exclusive.store import OriginStore
-from impl.origin.interface import Lag, OriginTrouble
 from impl.services.external_log import BeforeWrite, ExternalLog, LoggedStore
 
 View = Literal["routed", "registers", "log"]

@@ -8,14 +8,14 @@ A node's ordinary reads and listings show only the data that its configuration s
 
 Data of the first kind is called *hidden*, and can be read through `TieredNode.stores`. The other kinds cannot be read,
 so a decision that depends on them is refused. Objects that are only at an exclusive origin appear in every listing
-(impl/origin/exclusive/overlay.py).
+(impl/origin/exclusive/reading/overlay.py).
 """
 
 from collections.abc import AsyncIterator
 
 from impl.base.errors import Conflict
 from impl.base.model import LOGS_START, Head
-from impl.origin.interface import RoutedNode, TieredNode
+from impl.origin.definition.interface import RoutedNode, TieredNode
 from impl.services.registers import walk
 from impl.services.rules.bucket import path_of
 

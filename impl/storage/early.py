@@ -24,7 +24,7 @@ NO_ARCHIVE: Final = ArchiveSettings()
 UNASSIGNED: Final = "unassigned"
 """The key of a flag that is 1 while heads which were shipped on demand may lack their origin.
 
-See impl/origin/exclusive/on_demand.py.
+See impl/origin/exclusive/transfer/on_demand.py.
 """
 
 _COUNTERS: Final = {"life": DISK_GENERATION, "is_settled": "is_finalized", "mark": WATERMARK}
@@ -69,7 +69,7 @@ def lacks_origin(converted: Register) -> bool:
 
 
 def origin_id(archive: ArchiveSettings) -> str:
-    """Return the id of the default origin that the section `archive` defines (impl/origin/configured.py).
+    """Return the id of the default origin that the section `archive` defines (impl/origin/definition/configured.py).
 
     Without that section, the result is an id for which any later default origin stands in.
     """

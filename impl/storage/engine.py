@@ -44,7 +44,7 @@ RESTORED: Final = "restored"
 BACKFILLED: Final = "backfilled"
 """The key of a flag that is 1 once the versions of all shipped heads are also shipped or queued.
 
-See impl/origin/exclusive/backfill.py.
+See impl/origin/exclusive/transfer/backfill.py.
 """
 CLUSTER_VERSION: Final = "cluster_version"
 """The key of the counter that holds the node's cluster version. The counter is unset in version 1."""

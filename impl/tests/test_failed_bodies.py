@@ -17,13 +17,14 @@ from impl.base.s3_errors import MalformedXML
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.node.parts.splitter import PartSplitter
 from impl.node.parts.uploads import LentPart
-from impl.origin.bucket.retries import OriginLimits, RetriedRequests
-from impl.origin.client.admission import TransferLimit
-from impl.origin.client.link import OriginLink
-from impl.origin.exclusive.staging.records import StagedUpload, equal_parts
-from impl.origin.exclusive.staging.stager import Stager
-from impl.origin.pages.blocks import Blocks
-from impl.origin.pages.calls import Body, ReadPages
+from impl.origin.cache.calls.common import Body
+from impl.origin.cache.calls.pages import ReadPages
+from impl.origin.cache.pages.blocks import Blocks
+from impl.origin.exclusive.shipping.staging.records import StagedUpload, equal_parts
+from impl.origin.exclusive.shipping.staging.stager import Stager
+from impl.origin.remote.bucket.retries import OriginLimits, RetriedRequests
+from impl.origin.remote.client.admission import TransferLimit
+from impl.origin.remote.client.link import OriginLink
 from impl.tests.memory import allocated_by
 from impl.tracing.tracer import NoTrace
 

@@ -11,7 +11,7 @@ from impl.base.errors import Overloaded
 from impl.base.request_scope import DocumentBudget, request_scope, unless_client_leaves
 from impl.base.requester import ARRIVAL, Arrival, Client
 from impl.base.shares import Holder, Shares
-from impl.origin.client.link import Bandwidth
+from impl.origin.remote.client.link import Bandwidth
 from impl.tests.waiting import LoopClock, run_in_idle_time
 
 CAPACITY = 1024

@@ -15,7 +15,7 @@ BUILDERS: Final = (
     *map(str, IMPL.glob("components/*/component.py")),
     "node/runtime.py",
     "origin/access.py",
-    "origin/cache.py",
+    "origin/node_cache.py",
     "origin/exclusive/tiering.py",
     "server/server.py",
     "server/services.py",
@@ -65,7 +65,7 @@ def test_the_section_archive_is_read_only_where_configurations_are_parsed_or_wri
     reads = re.compile(r"\b(settings|own|lost)\.(archive|init_scan\.enabled)\b")
     readers = {name for name, text in sources().items() if reads.search(text) and not name.endswith("settings.py")}
     converts_early_data = "storage/multidisk/databases.py"  # It only passes the section on to storage/early.py.
-    assert readers == {"origin/configured.py", "server/recover_config.py", converts_early_data}
+    assert readers == {"origin/definition/configured.py", "server/recover_config.py", converts_early_data}
 
 
 @pytest.mark.parametrize("body", ["a = A()\n a.hook = b.wait", "a = A(lambda: b.wait())\n b = B(a)"])

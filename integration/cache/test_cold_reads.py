@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from impl.origin.bucket.interface import ALWAYS, DIGEST_NAME, ObjectLabel
+from impl.origin.remote.bucket.interface import ALWAYS, DIGEST_NAME, ObjectLabel
 from tracegen.amberio.cluster.client import admin
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment

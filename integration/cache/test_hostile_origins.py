@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from impl.config.schema import MIB
-from impl.origin.bucket.labels import ENCRYPTED
+from impl.origin.remote.bucket.labels import ENCRYPTED
 from integration.support import moto_server
 from integration.support.attached import attached, refusal, unattached
 from integration.support.cluster import Nodes, running, wait_until

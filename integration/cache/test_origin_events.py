@@ -11,7 +11,7 @@ import pytest
 from botocore.credentials import Credentials
 
 from impl.base import metrics
-from impl.origin.events.notifications import NOTIFICATION_BYTES_MAX
+from impl.origin.shared.events.notifications import NOTIFICATION_BYTES_MAX
 from impl.origin.tests.events import event
 from impl.tests.moved import assert_moved
 from integration.support.attached import ORIGIN_SECRET, Attached, BucketClient, attached, unattached

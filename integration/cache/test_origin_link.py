@@ -15,12 +15,12 @@ from impl.base import metrics
 from impl.base.environment import RealClock
 from impl.base.errors import OriginUnavailable
 from impl.config.schema import KIB, MIB
-from impl.origin.bucket.s3 import S3Bucket
-from impl.origin.client.client import OriginClient
-from impl.origin.client.link import PROBE_EVERY_S, SILENT_AFTER_S, OriginLink
-from impl.origin.client.requests import OriginRequest
-from impl.origin.client.transport import HttpRequest, Transport, TransportError
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.bucket.s3 import S3Bucket
+from impl.origin.remote.client.client import OriginClient
+from impl.origin.remote.client.link import PROBE_EVERY_S, SILENT_AFTER_S, OriginLink
+from impl.origin.remote.client.requests import OriginRequest
+from impl.origin.remote.client.transport import HttpRequest, Transport, TransportError
 from impl.tests.moved import assert_moved
 from tracegen.backends.sim.loop import SimLoop
 

@@ -14,7 +14,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 from impl.config.schema import MIB
-from impl.origin.definition import Origin
+from impl.origin.definition.origin import Origin
 from integration.support.attached import ORIGIN_SECRET, Attached, BucketClient, refusal
 from integration.support.cluster import Nodes, boto_client, running
 from integration.support.other_stores import minio, seaweedfs

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from impl.cli import nodes as nodes_command
-from impl.origin.bucket.tree import LOCKS
+from impl.origin.remote.bucket.tree import LOCKS
 from integration.support import presets
 from integration.support.amberio_command import amberio
 from integration.support.cluster import Nodes, running, wait_until

@@ -5,8 +5,8 @@ from contextlib import closing, suppress
 
 import pytest
 
-from impl.origin.client.http import HttpTransport
-from impl.origin.client.transport import HttpRequest, TransportError
+from impl.origin.remote.client.http import HttpTransport
+from impl.origin.remote.client.transport import HttpRequest, TransportError
 from integration.origin.listed_store import Store
 
 pytestmark = pytest.mark.gate

@@ -13,15 +13,15 @@ from typing import Any, TypeVar
 
 from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.base.errors import OriginUnavailable
-from impl.origin.bucket.interface import OriginBucket, OriginCondition
-from impl.origin.bucket.remote import RemoteBucket
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.bucket.s3 import S3Bucket
-from impl.origin.bucket.tests.rig import in_tree, open_directory
-from impl.origin.bucket.tree import DirectoryTree, ObjectMetadata
-from impl.origin.connector import Connector
-from impl.origin.definition import AccessKey, Location, Origin
-from impl.origin.environment import origin_environment
+from impl.origin.definition.origin import AccessKey, Location, Origin
+from impl.origin.remote.bucket.interface import OriginBucket, OriginCondition
+from impl.origin.remote.bucket.remote import RemoteBucket
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.s3 import S3Bucket
+from impl.origin.remote.bucket.tests.rig import in_tree, open_directory
+from impl.origin.remote.bucket.tree import DirectoryTree, ObjectMetadata
+from impl.origin.remote.connector import Connector
+from impl.origin.remote.environment import origin_environment
 from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
 from integration.support.presets import KEYS

@@ -8,10 +8,10 @@ from urllib.parse import urlencode
 
 from impl.base.environment import RealClock
 from impl.base.errors import OriginRefused, OriginReply
-from impl.origin.bucket.interface import ALWAYS, ObjectLabel
-from impl.origin.client.cursors import Bookmark, Cursors, ListedPage, Reach, Scope
-from impl.origin.client.transport import HttpRequest
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.bucket.interface import ALWAYS, ObjectLabel
+from impl.origin.remote.client.cursors import Bookmark, Cursors, ListedPage, Reach, Scope
+from impl.origin.remote.client.transport import HttpRequest
 from impl.protocol.cache import ListStart
 from tracegen.amberio.cluster.sim.fake_bucket import FakeBucket
 from tracegen.amberio.cluster.sim.transport import respond

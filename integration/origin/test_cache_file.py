@@ -10,9 +10,9 @@ import pytest
 
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB
-from impl.origin.disk import file as cache_file
-from impl.origin.disk.file import CacheFile, Name
-from impl.origin.disk.store import CacheStore
+from impl.origin.cache.disk import file as cache_file
+from impl.origin.cache.disk.file import CacheFile, Name
+from impl.origin.cache.disk.store import CacheStore
 from impl.protocol.key_ranges import only
 from tracegen.amberio.cluster.sim.vfs import SimDisk
 

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.base.errors import OriginUnavailable
-from impl.origin.client import cursors
-from impl.origin.client.listing import read_listing
+from impl.origin.remote.client import cursors
+from impl.origin.remote.client.listing import read_listing
 from integration.origin.listed_store import Store
 
 pytestmark = pytest.mark.gate

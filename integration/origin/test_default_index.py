@@ -12,9 +12,9 @@ from unittest.mock import patch
 import pytest
 
 from impl.config import recovery
-from impl.origin.exclusive import discovery
+from impl.origin.cache.index import terms
 from impl.origin.exclusive.eviction.rows import RowEvictor
-from impl.origin.index import terms
+from impl.origin.exclusive.recovery import discovery
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.origin.s3 import location
 from tracegen.amberio.cluster.scripting import completion, texts

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.origin import Location, Origin
 from impl.origin.exclusive.tier import OriginMonitor, OriginTier
 from impl.protocol.lineage import PUT
 from integration.origin.buckets import open_moto

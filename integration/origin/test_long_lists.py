@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote
 import pytest
 
 from impl.api.s3.listing import decode_token, encode_token
-from impl.origin.client import cursors
+from impl.origin.remote.client import cursors
 from impl.origin.shared import descriptions
 from impl.services.buckets import warming
 from integration.origin.snapshot_site import KEYS, TTL_S, hold, page, play

@@ -26,7 +26,7 @@ from impl.base.errors import (
     OriginUnavailable,
     RangeNotSatisfiable,
 )
-from impl.origin.bucket.interface import METADATA_BYTES_MAX, OriginBucket, OriginEntry, OriginObject
+from impl.origin.remote.bucket.interface import METADATA_BYTES_MAX, OriginBucket, OriginEntry, OriginObject
 from integration.origin.buckets import KINDS, PART_BYTES, Opened, opened
 from integration.support.moto_server import Moto, in_xml, running
 

@@ -19,9 +19,9 @@ from impl.base.errors import (
     OriginThrottled,
     OriginUnavailable,
 )
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.bucket.remote import RemoteBucket
-from impl.origin.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.remote import RemoteBucket
+from impl.origin.remote.bucket.retries import OriginLimits
 from impl.tests.moved import assert_moved
 from impl.tests.waiting import WAIT_S, until
 from integration.origin.buckets import bucket_of, open_moto, open_s3

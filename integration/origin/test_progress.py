@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from impl.config.schema import KIB, MIB
-from impl.origin.progress import Flow, Moved, shipping
+from impl.origin.remote.progress import Flow, Moved, shipping
 from integration.simulation.scripted import simulated
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.targets.incidents.site import IncidentSite

@@ -9,10 +9,10 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from impl.base.errors import OriginRefused, OriginThrottled, OriginUnavailable
-from impl.origin.client.probe import probe, region_of
-from impl.origin.client.requests import OriginRequest
-from impl.origin.client.transport import HttpRequest
-from impl.origin.definition import AccessKey, Location, Origin
+from impl.origin.definition.origin import AccessKey, Location, Origin
+from impl.origin.remote.client.probe import probe, region_of
+from impl.origin.remote.client.requests import OriginRequest
+from impl.origin.remote.client.transport import HttpRequest
 from impl.origin.shared.lists import WITH_RESTORE_STATUS
 from impl.origin.shared.misses import describe
 from integration.origin.test_untrusted_responses import Store

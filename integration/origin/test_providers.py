@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 import pytest
 
-from impl.origin.client.transport import HttpRequest
+from impl.origin.remote.client.transport import HttpRequest
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.origin.providers import PROFILES, REQUIRED_CONDITIONS, RESTORE_S, ProviderStore, Rule
 from tracegen.amberio.cluster.origin.s3 import BUCKET, location

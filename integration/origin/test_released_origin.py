@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from impl.base.errors import Fenced
-from impl.origin.bucket.fence import read_fence
+from impl.origin.remote.bucket.fence import read_fence
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.checking import check_traces
 from tracegen.amberio.cluster.scripting import expect

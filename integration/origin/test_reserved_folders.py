@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from impl.origin.bucket.fence import FENCE_KEY, FenceRecord, SiteIdentity
+from impl.origin.remote.bucket.fence import FENCE_KEY, FenceRecord, SiteIdentity
 from integration.recovery.test_replaced_site import TAGS, is_success, with_md5
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.scripting import expect, until

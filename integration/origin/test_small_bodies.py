@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from impl.base.model import version_path
-from impl.origin.exclusive.import_pass import ImportPass
+from impl.origin.exclusive.recovery.import_pass import ImportPass
 from impl.services.objects.versions import number_in
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.origin.s3 import location

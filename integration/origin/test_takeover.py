@@ -14,15 +14,15 @@ from impl.base.model import Attributes, Head
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.interface import Listing
 from impl.node.tests.rig import SETTINGS, context_of
-from impl.origin.bucket import labels
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.bucket.remote import RemoteBucket
-from impl.origin.definition import Location, Origin
-from impl.origin.exclusive.importer import Importer
-from impl.origin.exclusive.known import KnownKeys
-from impl.origin.exclusive.lookup import Lookup
-from impl.origin.exclusive.overlay import Overlay
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.exclusive.reading.importer import Importer
+from impl.origin.exclusive.reading.known import KnownKeys
+from impl.origin.exclusive.reading.lookup import Lookup
+from impl.origin.exclusive.reading.overlay import Overlay
 from impl.origin.exclusive.resolver import Resolver
+from impl.origin.remote.bucket import labels
+from impl.origin.remote.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.remote import RemoteBucket
 from impl.protocol.change import apply
 from impl.protocol.operations import Change
 from impl.services.rules.bucket import Tag

@@ -17,16 +17,16 @@ from impl.base.environment import RealRandom
 from impl.base.errors import OriginCorrupted, OriginOutcomeUnknown, OriginUnavailable, OriginUnusable, Overloaded
 from impl.base.request_scope import DocumentBudget, request_scope
 from impl.components.logtier.cold import runs
-from impl.origin.bucket import labels
-from impl.origin.bucket.remote import RemoteBucket
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.bucket.s3 import S3Bucket
-from impl.origin.client.client import OriginClient
-from impl.origin.client.link import OriginLink
-from impl.origin.client.probe import probe
-from impl.origin.client.requests import OriginRequest, parse
-from impl.origin.client.transport import HttpRequest, Transport
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.bucket import labels
+from impl.origin.remote.bucket.remote import RemoteBucket
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.s3 import S3Bucket
+from impl.origin.remote.client.client import OriginClient
+from impl.origin.remote.client.link import OriginLink
+from impl.origin.remote.client.probe import probe
+from impl.origin.remote.client.requests import OriginRequest, parse
+from impl.origin.remote.client.transport import HttpRequest, Transport
 from impl.services.recovery.store import SiteStore
 from impl.tests.memory import allocated_by
 from tracegen.amberio.cluster.sim.environment import SimClock

@@ -8,8 +8,8 @@ from unittest.mock import patch
 import pytest
 
 from impl.base.errors import NotReady
-from impl.origin.exclusive import overlay
-from impl.origin.index.index import Index
+from impl.origin.cache.index.index import Index
+from impl.origin.exclusive.reading import overlay
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
 from tracegen.amberio.cluster.origin.s3 import location
 from tracegen.amberio.cluster.scripting import expect

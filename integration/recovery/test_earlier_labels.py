@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import pytest
 
-from impl.origin.bucket import labels
+from impl.origin.remote.bucket import labels
 from impl.services.recovery.layout import MANIFEST
 from integration.support import moto_server
 from integration.support.attached import Attached, BucketClient, attached, refusal

@@ -8,8 +8,8 @@ from pathlib import Path
 import apsw
 import pytest
 
-from impl.origin.bucket import fence, labels
-from impl.origin.disk import file as cache_file
+from impl.origin.cache.disk import file as cache_file
+from impl.origin.remote.bucket import fence, labels
 from impl.services.encryption import envelope
 from impl.services.recovery import layout
 from integration.support import moto_server

@@ -9,8 +9,8 @@ from urllib.parse import quote
 import pytest
 from msgspec.structs import replace
 
-from impl.origin.bucket import labels, records
-from impl.origin.exclusive import links
+from impl.origin.exclusive.shipping import links
+from impl.origin.remote.bucket import labels, records
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.deployment.simulated_cloud import SimCloud
 from tracegen.amberio.cluster.procedures.operator import eventually

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from impl.access.tests.policies import S3, document
-from impl.origin.bucket.fence import FENCE_KEY
+from impl.origin.remote.bucket.fence import FENCE_KEY
 from integration.support import moto_server
 from integration.support.attached import Attached, BucketClient, attached, refusal
 from integration.support.cluster import SECRET, Nodes, read_files, running, server, wait_until

@@ -17,8 +17,8 @@ import pytest
 
 from impl.base.errors import Fenced
 from impl.components.volumes.component import RunningVolumes
-from impl.origin.bucket.fence import FENCE_KEY, FenceRecord, SiteIdentity
-from impl.origin.client.link import SILENT_AFTER_S
+from impl.origin.remote.bucket.fence import FENCE_KEY, FenceRecord, SiteIdentity
+from impl.origin.remote.client.link import SILENT_AFTER_S
 from integration.simulation.scripted import simulated
 from integration.support import moto_server
 from integration.support.attached import attached

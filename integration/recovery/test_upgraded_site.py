@@ -14,7 +14,7 @@ pytestmark = pytest.mark.gate
 EARLIER_RELEASE = """
 import runpy, impl.protocol.versions as versions, impl.storage.engine as engine
 versions.has_history, engine.BACKFILLED = lambda head: False, "unused"
-import impl.origin.bucket.labels as labels
+import impl.origin.remote.bucket.labels as labels
 labels.KEY, labels.EXACT = "unused-1", "unused-2"
 runpy.run_module("impl.server", run_name="__main__")
 """

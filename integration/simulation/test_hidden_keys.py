@@ -10,9 +10,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from impl.origin.bucket.interface import ALWAYS, ListOptions, ObjectLabel
-from impl.origin.bucket.unlisted import FOLDER, UnlistedKeys
-from impl.origin.client.probe import probe
+from impl.origin.remote.bucket.interface import ALWAYS, ListOptions, ObjectLabel
+from impl.origin.remote.bucket.unlisted import FOLDER, UnlistedKeys
+from impl.origin.remote.client.probe import probe
 from impl.protocol.cache import PageQuery
 from integration.origin.test_untrusted_responses import Store
 from integration.simulation.scripted import simulated

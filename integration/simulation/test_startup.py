@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from impl.node.startup import opening
-from impl.origin.bucket import labels
+from impl.origin.remote.bucket import labels
 from impl.storage.watermarks import WATERMARKS_PER_DISK
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.scripting import BrokenPromise

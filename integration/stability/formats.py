@@ -29,8 +29,8 @@ from impl.cluster import wire
 from impl.cluster.registry import embedded
 from impl.components.logtier.cold import manifest as log_manifest
 from impl.host.release import release
-from impl.origin.bucket import fence, labels, records
-from impl.origin.disk import file as cache_file
+from impl.origin.cache.disk import file as cache_file
+from impl.origin.remote.bucket import fence, labels, records
 from impl.protocol import events
 from impl.protocol.upgrade import NEWEST, VERSIONS
 from impl.services.encryption import envelope
@@ -47,7 +47,7 @@ NOT_STORED: Final = (
         "impl.etcd",
         "impl.keys.vault",
         "impl.access.policy",
-        "impl.origin.events",
+        "impl.origin.shared.events",
     ),
     *("impl.server.doctor", "impl.server.http_workers", "impl.server.process", "impl.server.configuration"),
     *("impl.server.cache_command", "impl.server.recover_command", "impl.services.admin.verification"),
@@ -56,11 +56,12 @@ NOT_STORED: Final = (
 )
 """The modules, by prefix, that decode only what clients, operators and other programs send."""
 DECODED_ELSEWHERE: Final = (
-    *("impl.protocol.messages", "impl.node.erasure.calls", "impl.node.membership.calls", "impl.origin.pages.calls"),
+    *("impl.protocol.messages", "impl.node.erasure.calls", "impl.node.membership.calls"),
+    "impl.origin.cache.calls.",
     *("impl.cluster.wire", "impl.access.iam.records", "impl.components.lakehouse.catalog.entries"),
     "impl.components.lakehouse.sharing.registry",
 )
-"""The modules whose structures reach a decoder as an argument. All of them belong to the cluster version."""
+"""The modules, by prefix, whose structures reach a decoder as an argument. They belong to the cluster version."""
 Layouts = dict[str, str]
 """The name of each part of a format, by its layout."""
 
@@ -150,7 +151,7 @@ def _layout(kind: inspect.Type, found: Layouts, within: tuple[type, ...]) -> str
 def _decoded_by_the_server() -> Iterator[Any]:
     for file in sorted((ROOT / "impl").rglob("*.py")):
         name = ".".join(file.relative_to(ROOT).with_suffix("").parts)
-        if name in DECODED_ELSEWHERE:
+        if name.startswith(DECODED_ELSEWHERE):
             yield from _structures(vars(importlib.import_module(name)).values())
         elif "tests" not in file.parts and not name.startswith(NOT_STORED) and "msgspec" in file.read_text():
             yield from _decoded_by(importlib.import_module(name))

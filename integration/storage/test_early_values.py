@@ -11,7 +11,7 @@ from impl.components.logtier import heads
 from impl.components.logtier.hot.engine import LogRow
 from impl.config.tiers import ArchiveSettings, S3ArchiveSettings
 from impl.node.tests.rig import SETTINGS
-from impl.origin.configured import default_origin
+from impl.origin.definition.configured import default_origin
 from impl.services import outbox
 from impl.services.rules import bucket as buckets
 from impl.storage import early

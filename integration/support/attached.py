@@ -9,7 +9,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from impl.origin.definition import SITE_START
+from impl.origin.definition.origin import SITE_START
 from integration.support.cluster import Nodes, Reply, wait_until
 from integration.support.moto_server import Moto
 from integration.support.names import unique_name

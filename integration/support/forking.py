@@ -20,7 +20,7 @@ PROGRAM: Final = (sys.executable, "-m", "impl.server")
 _INTERPRETER_VARIABLES: Final = ("PYTHON", "LD_")
 _CONTEXT: Final = multiprocessing.get_context("forkserver")
 _CONTEXT.set_forkserver_preload(
-    [__name__, "impl.server.command_line", "impl.origin.bucket.s3", "impl.origin.client.http"]
+    [__name__, "impl.server.command_line", "impl.origin.remote.bucket.s3", "impl.origin.remote.client.http"]
 )
 
 

@@ -15,7 +15,7 @@ import moto.s3.models
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler, create_backend_app
 from werkzeug.serving import make_server
 
-from impl.origin.definition import SITE_START
+from impl.origin.definition.origin import SITE_START
 from integration.support.cluster import WAIT_S
 
 Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload", "conflict", "deny"]

@@ -42,7 +42,7 @@
 (*                                                                         *)
 (* A common prefix is not the state of one key, and is not specified here. *)
 (*                                                                         *)
-(* The code is impl/protocol/cache.py and impl/origin/index, and           *)
+(* The code is impl/protocol/cache.py and impl/origin/cache/index, and     *)
 (* manifest.toml replays its events with these actions.                    *)
 (***************************************************************************)
 EXTENDS Integers, FiniteSets, TLC

@@ -7,7 +7,7 @@
 (* Equal ETags mean equal bytes, so an ETag stands for a page's content.   *)
 (* It does not matter which node keeps a page.  The reader's ETag comes    *)
 (* from Cache.tla, and may be of any age.  The code is blocks.py and       *)
-(* pages.py in impl/origin/pages; pages.toml replays its events.           *)
+(* pages.py in impl/origin/cache/pages; pages.toml replays its events.     *)
 (***************************************************************************)
 
 CONSTANTS ETag, Place

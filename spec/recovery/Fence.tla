@@ -1,8 +1,8 @@
 -------------------------------- MODULE Fence -------------------------------
 (***************************************************************************)
 (* How a recovery takes an exclusive origin from a site that may be dead,  *)
-(* paused or still running (impl/origin/bucket/fence.py), and then opens   *)
-(* (impl/services/recovery/takeover.py).                                   *)
+(* paused or still running (impl/origin/remote/bucket/fence.py), and then  *)
+(* opens (impl/services/recovery/takeover.py).                             *)
 (*                                                                         *)
 (* One object at the origin, the fence, names its owner. A site sends and  *)
 (* acknowledges writes only under a lease, which is a recent read of that  *)

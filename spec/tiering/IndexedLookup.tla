@@ -11,7 +11,7 @@
 (*                                                                           *)
 (* The index is atomic here, as Cache shows it to be.  Other writers are not *)
 (* modelled: the TTL bounds for how long their objects stay unseen.          *)
-(* impl/origin/exclusive/known.py has the actions on the index.              *)
+(* impl/origin/exclusive/reading/known.py has the actions on the index.      *)
 (*****************************************************************************)
 EXTENDS Lookup
 

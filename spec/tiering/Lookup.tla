@@ -14,8 +14,8 @@
 (* The register is atomic here (LinearRegister).  Tiering shows that the   *)
 (* origin keeps what is finalized, which takes the same wait.  Each age is *)
 (* measured on one node, so only the rates of clocks matter.               *)
-(* impl/origin/exclusive/lookup.py and overlay.py have the actions of a    *)
-(* node.  lookup.toml replays their events.                                *)
+(* impl/origin/exclusive/reading/lookup.py and overlay.py have the actions *)
+(* of a node.  lookup.toml replays their events.                           *)
 (***************************************************************************)
 EXTENDS Integers
 

@@ -10,7 +10,7 @@
 (* an ordinary object at first.  The head and the registers of its         *)
 (* versions are atomic here, and Tiering has the shipments of each one.    *)
 (* Of late requests, this module keeps those that create a record again.   *)
-(* The code is in impl/origin/exclusive/versions, and in Shipper.          *)
+(* The code is in impl/origin/exclusive/shipping/versions, and in Shipper.          *)
 (***************************************************************************)
 EXTENDS Integers
 

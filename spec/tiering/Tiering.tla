@@ -28,7 +28,8 @@
 (* of heads, and shows that nothing is lost.  TieringTrace replays what    *)
 (* nodes really did, beside what they did to the register: hence the names *)
 (* TieringInit, TieringNext and TieringSpec.  impl/protocol/tiering.py has *)
-(* the rules, and impl/origin/exclusive/shipper.py takes the steps.        *)
+(* the rules, and impl/origin/exclusive/shipping/shipper.py takes the      *)
+(* steps.                                                                  *)
 (***************************************************************************)
 EXTENDS Integers
 

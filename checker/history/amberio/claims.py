@@ -2,8 +2,8 @@
 
 There is one rule for probes, lookups, fetches of pages and the misses and writes of shared buckets: the origin must
 have given this response, about this key, to this node, in this exchange. A node sends the id of the exchange with each
-request (impl/origin/client/exchange.py), so no clocks are compared. A response supports only one claim of each kind,
-so a node cannot pass off an old response as a new one.
+request (impl/origin/remote/client/exchange.py), so no clocks are compared. A response supports only one claim of each
+kind, so a node cannot pass off an old response as a new one.
 
 Events on fences and on the checkpoint's manifest also name the condition of each write, and the content of a fence.
 Sites agree only through these two objects, so this comparison is what joins the replays of different sites. The log

@@ -15,9 +15,9 @@ from typing import Final
 import apsw
 
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.origin.disk.extents import ExtentFiles
-from impl.origin.disk.file import CacheFile, Name
-from impl.origin.disk.pins import ChangeLog
+from impl.origin.cache.disk.extents import ExtentFiles
+from impl.origin.cache.disk.file import CacheFile, Name
+from impl.origin.cache.disk.pins import ChangeLog
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
 PAGES, CACHED_PAGES, ROUNDS = 20_000, 1000, 20

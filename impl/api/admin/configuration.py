@@ -25,8 +25,8 @@ from impl.base.s3_errors import AccessDenied
 from impl.base.text_limits import STORED
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
-from impl.origin.definition import KEYS_START, Origin
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
+from impl.origin.definition.origin import KEYS_START, Origin
 from impl.protocol.operations import Condition
 from impl.services.buckets.origins import Attachments
 from impl.services.buckets.service import write_bucket

@@ -18,7 +18,7 @@ from impl.node.membership.kinds import KindTotals, TotalsByKind
 from impl.node.membership.ledger import Durability, LedgerEntry, Survives, combined, least_of, tally
 from impl.node.membership.moves import Moves
 from impl.node.versions.reading import versions_of
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.rotation import sealed_in, walk_sealed
 from impl.services.encryption.service import Encryption

@@ -18,7 +18,7 @@ from impl.config.settings import Settings
 from impl.host.release import release
 from impl.node.disks.rebalancer import Rebalancer
 from impl.node.interface import HealerOperations
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.protocol.upgrade import NEWEST
 
 

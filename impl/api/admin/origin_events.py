@@ -11,8 +11,8 @@ from typing import Final
 from impl.api.http.exchange import Operation, Request, Response, read_body
 from impl.api.http.routes import Route
 from impl.base.s3_errors import AccessDenied
-from impl.origin.cache import Cache
-from impl.origin.events.notifications import NOTIFICATION_BYTES_MAX
+from impl.origin.node_cache import Cache
+from impl.origin.shared.events.notifications import NOTIFICATION_BYTES_MAX
 from impl.services.buckets.origin_events import apply_events
 from impl.services.buckets.service import Buckets
 

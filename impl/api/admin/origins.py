@@ -18,11 +18,13 @@ from impl.base.model import version_path
 from impl.base.requester import in_background
 from impl.base.units import duration
 from impl.node.versions.reading import versions_of
-from impl.origin.definition import ALL_BUCKETS, AccessKey, Detachment, Location, Origin, Pin, origin_of
-from impl.origin.interface import Lag, ShippingOperations
-from impl.origin.options import OriginOptions, edited
-from impl.origin.pages.calls import Key, NodeReport, Readiness
-from impl.origin.progress import Progress, fetching, shipping
+from impl.origin.cache.calls.common import Key
+from impl.origin.cache.calls.operations import NodeReport
+from impl.origin.cache.calls.pins import Readiness
+from impl.origin.definition.interface import Lag, ShippingOperations
+from impl.origin.definition.options import OriginOptions, edited
+from impl.origin.definition.origin import ALL_BUCKETS, AccessKey, Detachment, Location, Origin, Pin, origin_of
+from impl.origin.remote.progress import Progress, fetching, shipping
 from impl.origin.service import CacheService
 from impl.services.buckets import warming
 from impl.services.buckets.origins import Attachments, NewCredentials

@@ -10,7 +10,7 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.model import DiskStatus, ReplicaSet
 from impl.node.disks.rebalancer import Rebalancing
-from impl.origin.interface import OriginTrouble
+from impl.origin.definition.interface import OriginTrouble
 from impl.protocol.membership import MemberState
 
 Health = Literal["healthy", "degraded", "unavailable"]

@@ -11,7 +11,7 @@ from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.native.inputs import PAGING, on_list
-from impl.origin.interface import OriginRecord, ShippingOperations, TieredNode
+from impl.origin.definition.interface import OriginRecord, ShippingOperations, TieredNode
 from impl.services.registers import Page, visible_page
 
 TARGET: Final = "/_/api/v1/archive/index"

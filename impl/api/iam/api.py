@@ -26,7 +26,7 @@ from impl.base.errors import AmberioError, Overloaded
 from impl.base.request_audit import announce_change
 from impl.base.request_scope import parsed
 from impl.base.s3_errors import AccessDenied, InvalidAccessKeyId, InvalidToken
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.services.registers import PathQueues
 
 BODY_BYTES_MAX: Final = 256 * 1024

@@ -15,7 +15,7 @@ from impl.api.iam import keys
 from impl.api.iam.call import IamCall
 from impl.api.iam.wire import IamResult, date
 from impl.base.errors import Conflict
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.services.registers import walk
 from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores

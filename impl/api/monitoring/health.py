@@ -17,7 +17,7 @@ from impl.api.http.routes import Route
 from impl.base import metrics
 from impl.base.environment import Clock
 from impl.config.monitoring import HEALTH
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 
 LIVE: Final = "/_health"
 READY: Final = "/_ready"

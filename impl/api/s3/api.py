@@ -36,7 +36,7 @@ from impl.base.request_audit import announce_change
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.base.s3_errors import AccessDenied, S3Error
 from impl.config.apis import S3Settings
-from impl.origin.cache import Cache
+from impl.origin.node_cache import Cache
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.access_logs import AccessLogs
 from impl.services.jobs.upload_metrics import UploadMeter

@@ -10,11 +10,11 @@ from impl.base.errors import KeyTooLong, NegativeResponse, OriginUnavailable, Or
 from impl.base.model import Attributes, Head
 from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3
 from impl.config.tiers import KEY_BYTES_MAX
-from impl.origin.client.requests import OriginRequest, parse
-from impl.origin.definition import RESERVED, Origin, has_dot_segment, is_hidden, is_reserved
-from impl.origin.pages.calls import Found
+from impl.origin.cache.calls.common import Found
+from impl.origin.definition.origin import RESERVED, Origin, has_dot_segment, is_hidden, is_reserved
+from impl.origin.remote.client.requests import OriginRequest, parse
+from impl.origin.remote.validation import CONTENT_TYPE_DEFAULT
 from impl.origin.shared.bucket import SharedBucket
-from impl.origin.validation import CONTENT_TYPE_DEFAULT
 from impl.protocol.cache import Description
 from impl.services.encryption.streams import Content
 from impl.services.objects.versions import NULL

@@ -32,8 +32,8 @@ from impl.base.request_scope import parsed
 from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody, NotImplementedByS3
 from impl.config.apis import S3Settings
 from impl.node.interface import ObjectWriter
-from impl.origin.cache import Cache
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
+from impl.origin.node_cache import Cache
 from impl.protocol.operations import Condition
 from impl.protocol.write_ids import DERIVED_START
 from impl.services.buckets.service import Buckets

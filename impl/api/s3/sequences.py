@@ -6,7 +6,7 @@ from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs, Request
 from impl.api.s3.call import S3Call
 from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.services.external_log import VIEWPOINT, Viewpoint
 from impl.services.rules.bucket import creation_id_of, path_of
 

@@ -15,7 +15,7 @@ from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.base.environment import Clock, Random
 from impl.base.errors import NoSuchRoute
-from impl.origin.options import OPTIONS, default_of
+from impl.origin.definition.options import OPTIONS, default_of
 
 if TYPE_CHECKING:
     import jinja2

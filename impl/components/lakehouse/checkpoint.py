@@ -18,10 +18,10 @@ from impl.base.model import (
 )
 from impl.components.lakehouse.catalog import store as catalog
 from impl.components.lakehouse.catalog.files import SCHEME
-from impl.origin.definition import origin_of
-from impl.origin.exclusive.order.backlog import Backlogs
+from impl.origin.definition.interface import RoutedNode
+from impl.origin.definition.origin import origin_of
 from impl.origin.exclusive.resolver import Resolver
-from impl.origin.interface import RoutedNode
+from impl.origin.exclusive.shipping.order.backlog import Backlogs
 from impl.services.buckets.transfers import TransferStatus
 from impl.services.recovery.cuts import (
     ATTEMPTS_MAX,

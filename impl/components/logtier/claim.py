@@ -12,7 +12,7 @@ from typing import Final
 
 from impl.base.errors import NotAtOrigin, OriginChanged
 from impl.components.logtier.errors import LogGap
-from impl.origin.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.interface import OriginBucket
 
 KEY: Final = "first-log"
 CLAIM_BYTES_MAX: Final = 4096

@@ -18,7 +18,7 @@ from impl.components.logtier.cold.reader import ColdTier
 from impl.components.logtier.settings import LogSettings
 from impl.config.settings import Settings
 from impl.host.progress import progress
-from impl.origin.connector import open_default_origin
+from impl.origin.remote.connector import open_default_origin
 from impl.tracing.tracer import SharedTrace
 
 app = group("The log-authoritative tier.")

@@ -16,7 +16,7 @@ from impl.config.cluster import DiskSettings
 from impl.config.settings import Settings
 from impl.node.context import NodeContext
 from impl.origin.access import OriginAccess
-from impl.origin.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.interface import OriginBucket
 from impl.storage.layout import HOT
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from impl.components.logtier.cold.reader import ColdTier
 from impl.components.logtier.opening import open_log
 from impl.components.logtier.settings import LogSettings
 from impl.config.settings import Settings
-from impl.origin.connector import open_default_origin
+from impl.origin.remote.connector import open_default_origin
 from impl.tracing.tracer import SharedTrace
 
 LOG: Final = Check("log")

@@ -13,7 +13,7 @@ from impl.components.logtier.log.interface import OrderedLog
 from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment
 from impl.config.settings import Settings
-from impl.origin.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.interface import OriginBucket
 from impl.storage.layout import HOT
 from impl.tracing.tracer import open_shared_trace
 

@@ -26,7 +26,7 @@ from impl.components.logtier.hot.files import LogFiles
 from impl.components.logtier.hot.pager import PageLayout
 from impl.components.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, AppendRequest, OrderedLog
 from impl.components.logtier.settings import LogSettings
-from impl.origin.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.interface import OriginBucket
 from impl.tracing.tracer import SharedTrace
 
 ATTEMPTS_MAX: Final = 32

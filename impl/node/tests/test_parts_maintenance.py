@@ -24,10 +24,10 @@ from impl.node.maintenance.garbage_collector import GarbageCollector
 from impl.node.maintenance.scrubber import Scrubber
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
-from impl.origin.bucket.interface import OriginEntry
-from impl.origin.bucket.tests.rig import Clock
 from impl.origin.exclusive.eviction.confirmation import NOT_HELD, Confirmed
 from impl.origin.exclusive.eviction.parts import BACKOFF_S_MAX, PartEvictor
+from impl.origin.remote.bucket.interface import OriginEntry
+from impl.origin.remote.bucket.tests.rig import Clock
 from impl.protocol.acceptor import AcceptorStep, on_accept
 from impl.protocol.messages import Accept
 from impl.protocol.tiering import may_evict

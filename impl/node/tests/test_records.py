@@ -11,7 +11,7 @@ from impl.base.model import Ballot, Quarantine, ReplicaSet
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.node.replica.records import OriginRecords, take_over
 from impl.node.tests.rig import context_of, seen_by
-from impl.origin.exclusive.write_back import REPORT_S, WriteBackScheduler
+from impl.origin.exclusive.shipping.write_back import REPORT_S, WriteBackScheduler
 from impl.protocol.messages import Read, State
 from impl.storage.store import Store
 from impl.storage.tests.rig import accepting, head, opened

@@ -14,7 +14,7 @@ from impl.base.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.node.maintenance.tombstone_collector import TombstoneCollector
 from impl.node.replica.replica import Replica
 from impl.node.tests.rig import context_of, seen_by
-from impl.origin.bucket.tests.rig import Clock
+from impl.origin.remote.bucket.tests.rig import Clock
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from impl.storage.queries import RowPage

@@ -23,13 +23,13 @@ from impl.base.model import BUCKET_OWNER, BUCKETS_START, CONTROL_START, SYSTEM_S
 from impl.base.shares import Holder
 from impl.config.tiers import DEFAULT_START
 from impl.node.context import NodeContext
-from impl.origin.bucket import outdated
-from impl.origin.bucket.fence import OriginFence
-from impl.origin.connections import Origins
-from impl.origin.definition import ALL_BUCKETS, Origin, Transfer, origin_of
+from impl.origin.definition.interface import OriginTrouble
+from impl.origin.definition.origin import ALL_BUCKETS, Origin, Transfer, origin_of
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginMonitor, OriginTier
-from impl.origin.interface import OriginTrouble
+from impl.origin.remote.bucket import outdated
+from impl.origin.remote.bucket.fence import OriginFence
+from impl.origin.remote.connections import Origins
 from impl.protocol.tiering import Seen
 
 BUCKET_CHARS: Final = range(3, 64)

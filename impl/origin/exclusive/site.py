@@ -14,11 +14,12 @@ from impl.base.model import CONTROL_START, Attributes, Head, is_version
 from impl.base.signals import Signal
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
-from impl.origin.bucket.fence import Inspection, OriginFence, SiteIdentity
-from impl.origin.bucket.fence_trace import RECOVERY
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.bucket.records import record_of
-from impl.origin.bucket.signatures import (
+from impl.origin.definition.origin import Origin
+from impl.origin.remote.bucket.fence import Inspection, OriginFence, SiteIdentity
+from impl.origin.remote.bucket.fence_trace import RECOVERY
+from impl.origin.remote.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.records import record_of
+from impl.origin.remote.bucket.signatures import (
     Signable,
     is_signed,
     needs_signature,
@@ -26,8 +27,7 @@ from impl.origin.bucket.signatures import (
     with_doubt,
     without_rights,
 )
-from impl.origin.client.link import OriginLink
-from impl.origin.definition import Origin
+from impl.origin.remote.client.link import OriginLink
 from impl.protocol.operations import Condition
 from impl.protocol.site_events import OpenSite
 

@@ -18,8 +18,8 @@ from impl.node.interface import Listing, ObjectListing
 from impl.node.parts.uploads import unless_replaced
 from impl.node.register_store import RegisterStore
 from impl.node.store import Committed, ListQuery
-from impl.origin.bucket.interface import PAGE_MAX
 from impl.origin.exclusive.tiering import Tiering
+from impl.origin.remote.bucket.interface import PAGE_MAX
 from impl.protocol.change import resolved
 from impl.protocol.messages import LEASED
 from impl.protocol.operations import Amend, Condition, Write

@@ -35,13 +35,13 @@ from impl.base.requester import is_for_client
 from impl.config.tiers import KEY_BYTES_MAX, Mode, ShippingSettings, mode_by_rules
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
-from impl.origin.bucket import labels, records
-from impl.origin.bucket.fence import OriginFence
-from impl.origin.bucket.interface import Fetched, OriginBucket, OriginEntry, OriginObject
-from impl.origin.bucket.native import NO_FEATURES, NativeFeatures, read_features
-from impl.origin.client.link import OriginLink
-from impl.origin.client.probe import PROBE_KEY
-from impl.origin.definition import RESERVED, Origin, is_hidden
+from impl.origin.definition.origin import RESERVED, Origin, is_hidden
+from impl.origin.remote.bucket import labels, records
+from impl.origin.remote.bucket.fence import OriginFence
+from impl.origin.remote.bucket.interface import Fetched, OriginBucket, OriginEntry, OriginObject
+from impl.origin.remote.bucket.native import NO_FEATURES, NativeFeatures, read_features
+from impl.origin.remote.client.link import OriginLink
+from impl.origin.remote.client.probe import PROBE_KEY
 from impl.protocol.lineage import PUT, is_md5
 from impl.storage.records import NodeRecords
 

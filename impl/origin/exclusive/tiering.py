@@ -50,44 +50,44 @@ from impl.node.interface import Source
 from impl.node.register_store import RegisterStore
 from impl.node.versions.flusher import Flusher
 from impl.node.versions.loading import VersionLoader
-from impl.origin.bucket import labels
-from impl.origin.definition import ALL_BUCKETS
-from impl.origin.disk.store import CacheStore
-from impl.origin.exclusive import links
-from impl.origin.exclusive.archived import ArchivedBodies
-from impl.origin.exclusive.assigner import Assigner
-from impl.origin.exclusive.conflicts import Conflicts
-from impl.origin.exclusive.discovery import Discovery
+from impl.origin.cache.calls.operations import OriginLag
+from impl.origin.cache.disk.store import CacheStore
+from impl.origin.cache.index.index import Index
+from impl.origin.cache.pages.pages import Pages
+from impl.origin.definition.interface import IndexPage, Lag, OriginRecord
+from impl.origin.definition.origin import ALL_BUCKETS
+from impl.origin.exclusive.eviction.archived import ArchivedBodies
 from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.limit import CacheLimit
+from impl.origin.exclusive.eviction.restorer import Restorer
 from impl.origin.exclusive.eviction.rows import RowEvictor
-from impl.origin.exclusive.fetcher import Fetcher
-from impl.origin.exclusive.importer import Importer
-from impl.origin.exclusive.index_settings import IndexSettings
-from impl.origin.exclusive.known import KnownKeys
-from impl.origin.exclusive.lanes import Lanes
-from impl.origin.exclusive.lookup import Lookup
-from impl.origin.exclusive.missing_bodies import watching
-from impl.origin.exclusive.order.backlog import Backlogs
-from impl.origin.exclusive.order.barriers import Barriers
-from impl.origin.exclusive.order.kept import KeptHeads
-from impl.origin.exclusive.overlay import Overlay
-from impl.origin.exclusive.paged import PagedBodies, Pieces
-from impl.origin.exclusive.refusals import OriginQuarantine
+from impl.origin.exclusive.reading.fetcher import Fetcher
+from impl.origin.exclusive.reading.importer import Importer
+from impl.origin.exclusive.reading.index_settings import IndexSettings
+from impl.origin.exclusive.reading.known import KnownKeys
+from impl.origin.exclusive.reading.lookup import Lookup
+from impl.origin.exclusive.reading.missing_bodies import watching
+from impl.origin.exclusive.reading.overlay import Overlay
+from impl.origin.exclusive.reading.paged import PagedBodies, Pieces
+from impl.origin.exclusive.recovery.discovery import Discovery
 from impl.origin.exclusive.resolver import Resolver
-from impl.origin.exclusive.restorer import Restorer
-from impl.origin.exclusive.shipper import BeforeRemoval, Shipper
-from impl.origin.exclusive.staging.records import StagingRecords
-from impl.origin.exclusive.staging.stager import HEARTBEAT_S, Stager
-from impl.origin.exclusive.stores.examination import Examination
-from impl.origin.exclusive.stores.nested_keys import NestedKeys
+from impl.origin.exclusive.shipping import links
+from impl.origin.exclusive.shipping.assigner import Assigner
+from impl.origin.exclusive.shipping.conflicts import Conflicts
+from impl.origin.exclusive.shipping.lanes import Lanes
+from impl.origin.exclusive.shipping.order.backlog import Backlogs
+from impl.origin.exclusive.shipping.order.barriers import Barriers
+from impl.origin.exclusive.shipping.order.kept import KeptHeads
+from impl.origin.exclusive.shipping.refusals import OriginQuarantine
+from impl.origin.exclusive.shipping.shipper import BeforeRemoval, Shipper
+from impl.origin.exclusive.shipping.staging.records import StagingRecords
+from impl.origin.exclusive.shipping.staging.stager import HEARTBEAT_S, Stager
+from impl.origin.exclusive.shipping.stores.examination import Examination
+from impl.origin.exclusive.shipping.stores.nested_keys import NestedKeys
+from impl.origin.exclusive.shipping.writer import OriginWriter, require_key
 from impl.origin.exclusive.tier import PROBE_EVERY_S, OriginTier
-from impl.origin.exclusive.versions.registers import VersionBodies, VersionRegisters
-from impl.origin.exclusive.writer import OriginWriter, require_key
-from impl.origin.index.index import Index
-from impl.origin.interface import IndexPage, Lag, OriginRecord
-from impl.origin.pages.calls import OriginLag
-from impl.origin.pages.pages import Pages
+from impl.origin.exclusive.version_registers import VersionBodies, VersionRegisters
+from impl.origin.remote.bucket import labels
 from impl.protocol.change import named_version
 from impl.protocol.operations import Write
 from impl.protocol.site_events import AcknowledgeWrite

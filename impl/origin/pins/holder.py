@@ -13,13 +13,23 @@ from msgspec.structs import replace
 from impl.base.errors import NotReady
 from impl.base.model import Register, object_of
 from impl.node.context import NodeContext
-from impl.origin.cache import Cache
-from impl.origin.definition import Origin
-from impl.origin.disk.file import CacheFile
-from impl.origin.disk.pins import Reservation
-from impl.origin.index.replica import ENTRY_MEMORY_BYTES
-from impl.origin.index.table import IndexTable
-from impl.origin.pages import calls
+from impl.origin.cache.calls.common import Key
+from impl.origin.cache.calls.pins import (
+    FindParts,
+    HoldBlock,
+    HolderCall,
+    Holdings,
+    Inspect,
+    PinReport,
+    PollPin,
+    ReleaseBlocks,
+)
+from impl.origin.cache.disk.file import CacheFile
+from impl.origin.cache.disk.pins import Reservation
+from impl.origin.cache.index.replica import ENTRY_MEMORY_BYTES
+from impl.origin.cache.index.table import IndexTable
+from impl.origin.definition.origin import Origin
+from impl.origin.node_cache import Cache
 from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import age_s
 from impl.protocol.key_ranges import KeyRange, only
@@ -37,7 +47,7 @@ class PinHolder:
         self._origins: dict[str, Origin] = {}
         """The origin of each bucket whose pins this process has applied."""
         self._polls = count()
-        self._latest_polls: dict[calls.Key, str] = {}
+        self._latest_polls: dict[Key, str] = {}
         cache.store.changes.follow(trace.change)
         context.store.registers.follow(self._log_register)
 
@@ -52,31 +62,31 @@ class PinHolder:
             await self._store.reserve(bucket, wanted)
         return origin
 
-    async def respond(self, call: calls.HolderCall) -> object:
+    async def respond(self, call: HolderCall) -> object:
         """Execute a call from this or another node, and return its response. Raises AmberioError."""
         match call:
-            case calls.PollPin():
+            case PollPin():
                 return await self._poll(call)
-            case calls.Inspect():
+            case Inspect():
                 inspect = partial(self._inspect, call, self._origins.get(call.prefix.bucket))
-                nothing = calls.Holdings(call.keys.stop)
+                nothing = Holdings(call.keys.stop)
                 is_for_pin = call.maintainer is not None
                 arriving = self._cache.blocks.arriving(call.prefix.origin_id, call.keys) if is_for_pin else []
                 found = await self._store.steps.alone(partial(self._store.with_file, inspect, nothing))
                 return replace(found, extents=[*found.extents, *arriving])
-            case calls.HoldBlock():
+            case HoldBlock():
                 return await self._cache.blocks.hold(call)
-            case calls.ReleaseBlocks():
+            case ReleaseBlocks():
                 if self._latest_polls.get(call.pin) != call.poll:
                     raise NotReady("a later round has begun")
                 self._trace.release(call.pin.origin_id, call.blocks)
                 await self._store.release(call.pin.origin_id, call.blocks)
                 return None
-            case calls.FindParts():
+            case FindParts():
                 missing = await self._context.parts.missing(self._context.topology.locate(call.path)[0], call.digests)
                 return sorted({*call.digests} - {*missing})
 
-    async def _poll(self, call: calls.PollPin) -> calls.PinReport:
+    async def _poll(self, call: PollPin) -> PinReport:
         await self.apply(call.pin.bucket)
         self._latest_polls = {pin: poll for pin, poll in self._latest_polls.items() if not _overlap(pin, call.pin)}
         poll = self._latest_polls[call.pin] = f"{self._process} {next(self._polls)}"
@@ -84,7 +94,7 @@ class PinHolder:
         self._trace.poll(call.maintainer, call.pin)
         position, changed = self._store.changes.since(call.position, origin_id)
         inside = [pin for pin in space.held_bytes if pin.origin == origin_id and pin.prefix.startswith(prefix)]
-        return calls.PinReport(
+        return PinReport(
             poll,
             self._process,
             position,
@@ -95,7 +105,7 @@ class PinHolder:
             is_full=any(space.free_bytes(pin, for_entry=True) < ENTRY_MEMORY_BYTES for pin in inside),
         )
 
-    def _inspect(self, call: calls.Inspect, origin: Origin | None, file: CacheFile) -> calls.Holdings:
+    def _inspect(self, call: Inspect, origin: Origin | None, file: CacheFile) -> Holdings:
         """Return this node's entries and extents. All that it reports below a pin is then held, and on the disk.
 
         A maintainer gets nothing if its term is over, or if this node would not log the loss of what it reports.
@@ -106,7 +116,7 @@ class PinHolder:
         is_pinned = any((pin.origin, pin.prefix) == (origin_id, call.prefix.key) for pin in file.pins.held_bytes)
         is_current = origin and origin.id == origin_id and all(each.note.term <= call.term for each in found)
         if call.maintainer is not None and not (is_pinned and is_current):
-            return calls.Holdings(call.keys.stop)
+            return Holdings(call.keys.stop)
         keys = KeyRange(call.keys.start, found.pop().start if len(found) > call.limit else call.keys.stop)
         extents, stop = file.extents(origin_id, keys, call.limit)
         with file.changing_entries():
@@ -116,7 +126,7 @@ class PinHolder:
             unheld = file.hold_entries(origin_id, [each.start for each in valid if each.description.etag])
         file.sync_held()
         oldest_s = max((age_s(entry.note, now) for entry in valid), default=0.0)
-        holdings = calls.Holdings(stop, valid, extents, oldest_s, unheld)
+        holdings = Holdings(stop, valid, extents, oldest_s, unheld)
         if call.maintainer and origin:
             self._trace.inspect(call.maintainer, origin, call.keys, holdings)
         return holdings
@@ -133,6 +143,6 @@ class PinHolder:
         return self._context.random.token()[:16]
 
 
-def _overlap(one: calls.Key, other: calls.Key) -> bool:
+def _overlap(one: Key, other: Key) -> bool:
     """Return whether two pins have keys in common, as a pin has with those that it has replaced."""
     return one.origin_id == other.origin_id and (one.key.startswith(other.key) or other.key.startswith(one.key))

@@ -31,9 +31,11 @@ from impl.base.background import BackgroundTask, Job, every
 from impl.base.concurrency import each
 from impl.base.errors import AmberioError, NegativeResponse, NotReady
 from impl.node.context import NodeContext
-from impl.origin.cache import Cache
-from impl.origin.definition import Pin
-from impl.origin.pages.calls import Key, PinCalls, PinReport, PollPin, Readiness
+from impl.origin.cache.calls.common import Key
+from impl.origin.cache.calls.pins import PinReport, PollPin, Readiness
+from impl.origin.cache.calls.transport import PinCalls
+from impl.origin.definition.origin import Pin
+from impl.origin.node_cache import Cache
 from impl.origin.pins.repair import Lack, Repair, is_addressable, single_keys
 from impl.origin.pins.sources import CurrentObject, Source, listing
 from impl.origin.pins.supplies import Supplies, Turns

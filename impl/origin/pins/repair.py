@@ -9,9 +9,11 @@ from functools import partial
 from typing import Final
 
 from impl.base.errors import AmberioError, NotReady, ReplacedMeanwhile
-from impl.origin.definition import is_hidden
-from impl.origin.disk.file import held_size_bytes
-from impl.origin.pages.calls import HoldBlock, Key, PinCalls, PinReport, ReleaseBlocks
+from impl.origin.cache.calls.common import Key
+from impl.origin.cache.calls.pins import HoldBlock, PinReport, ReleaseBlocks
+from impl.origin.cache.calls.transport import PinCalls
+from impl.origin.cache.disk.file import held_size_bytes
+from impl.origin.definition.origin import is_hidden
 from impl.origin.pins.sources import CurrentObject, Source
 from impl.origin.pins.supplies import Supplies
 from impl.origin.pins.survey import Copies, Placement, Survey

@@ -14,10 +14,12 @@ from impl.base.background import BackgroundTask, Job
 from impl.base.errors import AmberioError, NotReady, PinTooLarge
 from impl.base.units import counted, size
 from impl.origin.access import OriginAccess
-from impl.origin.definition import Origin, Pin
-from impl.origin.disk.pins import BLOCKS_SHARE
+from impl.origin.cache.calls.common import Body, Key
+from impl.origin.cache.calls.pins import FindParts, PinCall, PinReport, PollPin, Readiness, ReportPin
+from impl.origin.cache.calls.transport import PinCalls
+from impl.origin.cache.disk.pins import BLOCKS_SHARE
+from impl.origin.definition.origin import Origin, Pin
 from impl.origin.exclusive.tiering import Tiering
-from impl.origin.pages.calls import Body, FindParts, Key, PinCall, PinCalls, PinReport, PollPin, Readiness, ReportPin
 from impl.origin.pins.holder import PinHolder
 from impl.origin.pins.maintainer import EVERY_S, Maintainer
 from impl.origin.pins.sources import CurrentObject, ExclusiveSource, SharedSource, Source, listing

@@ -14,19 +14,20 @@ from impl.base.model import INLINE_BODY_BYTES_MAX, Head, inline_limit_bytes, ver
 from impl.base.requester import in_background
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
-from impl.origin.bucket.interface import ListOptions
-from impl.origin.client.client import patiently
-from impl.origin.client.exchange import in_exchange
-from impl.origin.definition import Origin
-from impl.origin.exclusive.fetcher import body_of as body_of_head
-from impl.origin.exclusive.lookup import decides
-from impl.origin.exclusive.missing_bodies import replaced_meanwhile
-from impl.origin.exclusive.overlay import list_entries
+from impl.origin.cache.calls.common import Body, Key, Wanted
+from impl.origin.cache.calls.lookups import Refresh
+from impl.origin.cache.pages.pages import Pages
+from impl.origin.definition.origin import Origin
+from impl.origin.exclusive.reading.fetcher import body_of as body_of_head
+from impl.origin.exclusive.reading.lookup import decides
+from impl.origin.exclusive.reading.missing_bodies import replaced_meanwhile
+from impl.origin.exclusive.reading.overlay import list_entries
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.tiering import Tiering
-from impl.origin.pages.calls import Body, Key, Refresh, Wanted
-from impl.origin.pages.pages import Pages
+from impl.origin.remote.bucket.interface import ListOptions
+from impl.origin.remote.client.client import patiently
+from impl.origin.remote.client.exchange import in_exchange
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.misses import body_of, describe, observation_of
 from impl.protocol.cache import ABSENT, ANY_AGE, Description, Fact, Observation, Page, PageQuery

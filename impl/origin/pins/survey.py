@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from impl.base.errors import NotReady
-from impl.origin.disk.file import Extent, held_size_bytes
-from impl.origin.pages.blocks import stored_version
-from impl.origin.pages.calls import Holdings, Inspect, Key, PinCalls
+from impl.origin.cache.calls.common import Key
+from impl.origin.cache.calls.pins import Holdings, Inspect
+from impl.origin.cache.calls.transport import PinCalls
+from impl.origin.cache.disk.file import Extent, held_size_bytes
+from impl.origin.cache.pages.blocks import stored_version
 from impl.origin.pins.sources import CurrentObject, Source
 from impl.origin.pins.trace import PinTrace
 from impl.protocol.cache import PARTITIONS, Term, partition_of, ranked

@@ -4,12 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
-from impl.origin.definition import Origin
-from impl.origin.disk.file import Extent
-from impl.origin.index.trace import IndexTrace, Part
-from impl.origin.pages.blocks import stored_version
-from impl.origin.pages.calls import Body, Holdings, Key
-from impl.origin.pages.pages import Pages
+from impl.origin.cache.calls.common import Body, Key
+from impl.origin.cache.calls.pins import Holdings
+from impl.origin.cache.disk.file import Extent
+from impl.origin.cache.index.trace import IndexTrace, Part
+from impl.origin.cache.pages.blocks import stored_version
+from impl.origin.cache.pages.pages import Pages
+from impl.origin.definition.origin import Origin
 from impl.origin.shared.misses import body_of
 from impl.protocol.cache import Term
 from impl.protocol.key_ranges import KeyRange, below, is_within, only

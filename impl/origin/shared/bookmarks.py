@@ -12,7 +12,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
-from impl.origin.client.cursors import Bookmark
+from impl.origin.remote.client.cursors import Bookmark
 
 _decode: Final = msgspec.msgpack.Decoder(Bookmark).decode
 

@@ -24,18 +24,20 @@ from impl.base.errors import (
 )
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import IN_BACKGROUND, note_miss
-from impl.origin import reads
-from impl.origin.client.cursors import Bookmark, Reach
-from impl.origin.client.exchange import in_exchange
-from impl.origin.client.link import Traffic
-from impl.origin.client.listing import NAMES_MAX
-from impl.origin.client.requests import SSE, OriginRequest, text_of
-from impl.origin.client.responses import OriginResponse
-from impl.origin.connections import Origins
-from impl.origin.definition import Origin, is_in_internal_folder
-from impl.origin.index.index import Exchange, Index
-from impl.origin.pages.calls import STRAGGLER_S, CacheStatus, Found, Key, Lookup, MaxAges, Refresh, Wanted
-from impl.origin.pages.pages import Pages
+from impl.origin.cache import reads
+from impl.origin.cache.calls.common import CacheStatus, Found, Key, MaxAges, Wanted
+from impl.origin.cache.calls.lookups import Lookup, Refresh
+from impl.origin.cache.calls.transport import STRAGGLER_S
+from impl.origin.cache.index.index import Exchange, Index
+from impl.origin.cache.pages.pages import Pages
+from impl.origin.definition.origin import Origin, is_in_internal_folder
+from impl.origin.remote.client.cursors import Bookmark, Reach
+from impl.origin.remote.client.exchange import in_exchange
+from impl.origin.remote.client.link import Traffic
+from impl.origin.remote.client.listing import NAMES_MAX
+from impl.origin.remote.client.requests import SSE, OriginRequest, text_of
+from impl.origin.remote.client.responses import OriginResponse
+from impl.origin.remote.connections import Origins
 from impl.origin.shared.descriptions import Descriptions
 from impl.origin.shared.lists import OriginsPage
 from impl.origin.shared.misses import body_of, describe, observation_of, presumed_after, refuse_ciphertext

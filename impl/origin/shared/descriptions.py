@@ -16,14 +16,17 @@ from msgspec.structs import replace
 
 from impl.base.errors import AmberioError, OriginRefused
 from impl.base.request_scope import unless_client_leaves
-from impl.origin import reads
-from impl.origin.client.cursors import WAITING_MAX, Reach
-from impl.origin.client.exchange import in_exchange
-from impl.origin.client.listing import NAMES_MAX
-from impl.origin.connections import Origins
-from impl.origin.index.index import Exchange, Index, Purpose
-from impl.origin.lookups import Lookups, Running
-from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Key, Lookup, MaxAges, Refresh, Wanted
+from impl.origin.cache import reads
+from impl.origin.cache.calls.common import CacheStatus, Found, Key, MaxAges, Wanted
+from impl.origin.cache.calls.lookups import Lookup, Refresh
+from impl.origin.cache.calls.pages import HasPages
+from impl.origin.cache.calls.transport import CacheCalls
+from impl.origin.cache.index.index import Exchange, Index, Purpose
+from impl.origin.cache.lookups import Lookups, Running
+from impl.origin.remote.client.cursors import WAITING_MAX, Reach
+from impl.origin.remote.client.exchange import in_exchange
+from impl.origin.remote.client.listing import NAMES_MAX
+from impl.origin.remote.connections import Origins
 from impl.origin.shared.lists import OriginsPage, list_page
 from impl.origin.shared.misses import CHECKSUM_UNKNOWN, Misses, denial_of, observation_of
 from impl.protocol.cache import (

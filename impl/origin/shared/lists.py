@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from impl.base.errors import OriginUnavailable
 from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, RESTORE, STORAGE_CLASS
-from impl.origin.client.client import OriginClient
-from impl.origin.client.cursors import Bookmark, Reach, Scope
-from impl.origin.client.listing import NO_PROGRESS, REQUESTS_PER_PAGE_MAX, ListedObject
-from impl.origin.client.requests import OriginRequest
-from impl.origin.definition import RESERVED
+from impl.origin.definition.origin import RESERVED
+from impl.origin.remote.client.client import OriginClient
+from impl.origin.remote.client.cursors import Bookmark, Reach, Scope
+from impl.origin.remote.client.listing import NO_PROGRESS, REQUESTS_PER_PAGE_MAX, ListedObject
+from impl.origin.remote.client.requests import OriginRequest
 from impl.origin.shared.misses import listed_labels
 from impl.protocol.cache import Description, Page, PageQuery
 from impl.protocol.key_ranges import END

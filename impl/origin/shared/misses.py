@@ -13,17 +13,17 @@ from msgspec.structs import replace
 
 from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable
 from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, RESTORE, STORAGE_CLASS, labels_of
-from impl.origin.bucket.labels import ENCRYPTED
-from impl.origin.client.admission import SMALL_BYTES, Transfer, TransferLimit
-from impl.origin.client.client import OriginClient
-from impl.origin.client.requests import OriginRequest
-from impl.origin.client.responses import OriginResponse
-from impl.origin.definition import Origin
-from impl.origin.pages.blocks import Blocks
-from impl.origin.pages.calls import Body, Found, Key, Wanted
-from impl.origin.pages.pages import Pages
-from impl.origin.pages.ranges import Ranges
-from impl.origin.validation import STORED_HEADERS, USER, valid_headers
+from impl.origin.cache.calls.common import Body, Found, Key, Wanted
+from impl.origin.cache.pages.blocks import Blocks
+from impl.origin.cache.pages.pages import Pages
+from impl.origin.cache.pages.ranges import Ranges
+from impl.origin.definition.origin import Origin
+from impl.origin.remote.bucket.labels import ENCRYPTED
+from impl.origin.remote.client.admission import SMALL_BYTES, Transfer, TransferLimit
+from impl.origin.remote.client.client import OriginClient
+from impl.origin.remote.client.requests import OriginRequest
+from impl.origin.remote.client.responses import OriginResponse
+from impl.origin.remote.validation import STORED_HEADERS, USER, valid_headers
 from impl.protocol.cache import Description, Headers, Observation, Presumed
 
 ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024

@@ -3,7 +3,7 @@
 import json
 from urllib.parse import quote_plus
 
-from impl.origin.definition import Location
+from impl.origin.definition.origin import Location
 
 LOCATION = Location("cloud", "p/")
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.origin.client.admission import CLIENTS_EXTRA, IDLE_S, LIMIT_MAX, SMALL_BYTES, Transfer, TransferLimit
+from impl.origin.remote.client.admission import CLIENTS_EXTRA, IDLE_S, LIMIT_MAX, SMALL_BYTES, Transfer, TransferLimit
 from impl.tests.waiting import LoopClock, run_in_idle_time
 
 MIB = 1024 * 1024

@@ -17,9 +17,9 @@ from impl.node.interface import BodySource, Written
 from impl.node.node import Node
 from impl.node.register_store import RegisterStore
 from impl.node.tests.rig import context_of, seen_by
-from impl.origin.bucket.tests.rig import Clock, FixedRandom
-from impl.origin.exclusive.restorer import BRING_BACK_ATTEMPTS, Restorer
+from impl.origin.exclusive.eviction.restorer import BRING_BACK_ATTEMPTS, Restorer
 from impl.origin.exclusive.store import OriginStore
+from impl.origin.remote.bucket.tests.rig import Clock, FixedRandom
 from impl.protocol.change import apply
 from impl.protocol.operations import Change, Condition, Mark, Put
 

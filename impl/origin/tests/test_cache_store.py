@@ -18,12 +18,12 @@ from msgspec.structs import replace
 from impl.base.environment import RealDisk
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
-from impl.origin.disk import file as cache_file
-from impl.origin.disk.extents import ExtentFiles
-from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name
-from impl.origin.disk.pins import ChangeLog, PinSpace, Reservation
-from impl.origin.disk.steps import STEP_BYTES_MAX, Steps
-from impl.origin.disk.store import OFFERS_PER_COPY, CacheStore
+from impl.origin.cache.disk import file as cache_file
+from impl.origin.cache.disk.extents import ExtentFiles
+from impl.origin.cache.disk.file import STEP_FILES_MAX, CacheFile, Name
+from impl.origin.cache.disk.pins import ChangeLog, PinSpace, Reservation
+from impl.origin.cache.disk.steps import STEP_BYTES_MAX, Steps
+from impl.origin.cache.disk.store import OFFERS_PER_COPY, CacheStore
 from impl.protocol.key_ranges import below
 from impl.storage.memory import MemoryDisk, MemoryQuota
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from botocore.credentials import RefreshableCredentials
 
-from impl.origin.client.credentials import TIMEOUT_S, MachineCredentials
-from impl.origin.client.http import HttpTransport
-from impl.origin.client.transport import TransportError
+from impl.origin.remote.client.credentials import TIMEOUT_S, MachineCredentials
+from impl.origin.remote.client.http import HttpTransport
+from impl.origin.remote.client.transport import TransportError
 
 
 class Provider:
@@ -41,7 +41,7 @@ class Provider:
 def provider(monkeypatch: pytest.MonkeyPatch) -> Iterator[Provider]:
     monkeypatch.setattr("botocore.session.Session", lambda: provider)
     for name, value in {"CHECK_EVERY_S": 0, "RENEW_EVERY_S": 0, "PROMPT_S": 30}.items():
-        monkeypatch.setattr(f"impl.origin.client.credentials.{name}", value)
+        monkeypatch.setattr(f"impl.origin.remote.client.credentials.{name}", value)
     yield (provider := Provider())
     provider.responds.set()
 
@@ -57,7 +57,7 @@ def test_a_valid_key_is_used_while_one_renewal_hangs_and_an_expired_one_is_not(
             monkeypatch.setattr(loop, "time", lambda: real_time() + time_s)
 
         first = await credentials.key()
-        monkeypatch.setattr("impl.origin.client.credentials.PROMPT_S", 0)
+        monkeypatch.setattr("impl.origin.remote.client.credentials.PROMPT_S", 0)
         hung = provider.responds
         hung.clear()
         assert set(await asyncio.gather(*(credentials.key() for _ in range(100)))) == {first}
@@ -103,8 +103,8 @@ def test_a_renewed_file_is_read_again_once_it_is_complete(
         monkeypatch.delenv(name, raising=False)
     for name in ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"):
         monkeypatch.setenv(name, str(tmp_path / name))
-    monkeypatch.setattr("impl.origin.client.credentials.CHECK_EVERY_S", 0)
-    monkeypatch.setattr("impl.origin.client.credentials.PROMPT_S", 30)
+    monkeypatch.setattr("impl.origin.remote.client.credentials.CHECK_EVERY_S", 0)
+    monkeypatch.setattr("impl.origin.remote.client.credentials.PROMPT_S", 30)
     transport = HttpTransport()
 
     def key_after(text: str) -> str | None:

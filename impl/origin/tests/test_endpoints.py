@@ -10,11 +10,11 @@ from botocore.config import Config
 from yarl import URL
 
 from impl.base.errors import InvalidArgument, OriginUnavailable
-from impl.origin.client.endpoints import Variant, bucket_url
-from impl.origin.client.http import HttpTransport, _proxy_for, machine_variant
-from impl.origin.client.transport import TransportError
-from impl.origin.definition import Location, Origin
-from impl.origin.options import OriginOptions, edited
+from impl.origin.definition.options import OriginOptions, edited
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.client.endpoints import Variant, bucket_url
+from impl.origin.remote.client.http import HttpTransport, _proxy_for, machine_variant
+from impl.origin.remote.client.transport import TransportError
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from impl.base.errors import InvalidArgument, OriginUnavailable
-from impl.origin.definition import AccessKey, Origin
-from impl.origin.events.notifications import RECORDS_MAX, changed_keys
-from impl.origin.events.sqs import EventQueue, Message
+from impl.origin.definition.origin import AccessKey, Origin
+from impl.origin.shared.events.notifications import RECORDS_MAX, changed_keys
+from impl.origin.shared.events.sqs import EventQueue, Message
 from impl.origin.tests.events import FORMATS, LOCATION, event
 
 

@@ -10,11 +10,13 @@ import pytest
 from impl.base.budget import Budget
 from impl.base.errors import Overloaded
 from impl.config.limits import AdvancedSettings
-from impl.origin.client.admission import TransferLimit
-from impl.origin.pages import blocks
-from impl.origin.pages.blocks import Blocks, Pieces
-from impl.origin.pages.calls import Body, NodeCalls, PagesRead, ReadPages
-from impl.origin.pages.pages import Pages
+from impl.origin.cache.calls.common import Body
+from impl.origin.cache.calls.pages import PagesRead, ReadPages
+from impl.origin.cache.calls.transport import NodeCalls
+from impl.origin.cache.pages import blocks
+from impl.origin.cache.pages.blocks import Blocks, Pieces
+from impl.origin.cache.pages.pages import Pages
+from impl.origin.remote.client.admission import TransferLimit
 from impl.tests.waiting import LoopClock, run_in_idle_time
 from impl.tracing.tracer import NoTrace
 

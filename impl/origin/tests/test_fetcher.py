@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock, Mock
 from impl.base.model import Head, PartRef
 from impl.base.request_scope import DocumentBudget, request_scope
 from impl.base.requester import ARRIVAL, Arrival
-from impl.origin.bucket.interface import Fetched
-from impl.origin.client.admission import TransferLimit
-from impl.origin.exclusive.fetcher import Fetcher
+from impl.origin.exclusive.reading.fetcher import Fetcher
+from impl.origin.remote.bucket.interface import Fetched
+from impl.origin.remote.client.admission import TransferLimit
 from impl.storage.parts import sha256
 from impl.tests.waiting import LoopClock, run_in_idle_time
 

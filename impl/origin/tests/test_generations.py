@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.origin.index.generations import Generations
+from impl.origin.cache.index.generations import Generations
 from impl.protocol.cache import Note
 from impl.protocol.key_ranges import END, KeyRange, is_covered, only, union
 

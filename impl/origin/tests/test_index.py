@@ -21,24 +21,17 @@ from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.base.errors import NotReady
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
-from impl.origin.definition import Location, Origin
-from impl.origin.disk.file import CacheFile, Name
-from impl.origin.disk.pins import Reservation
-from impl.origin.disk.store import CacheStore
-from impl.origin.index import repairs
-from impl.origin.index.index import Exchange, Index
-from impl.origin.index.replica import IndexReplica, _in_disjoint_runs
-from impl.origin.index.trace import IndexTrace
-from impl.origin.pages.calls import (
-    Drop,
-    Found,
-    Key,
-    Publish,
-    ReadEntry,
-    ReadPage,
-    Suspect,
-    TakeNote,
-)
+from impl.origin.cache.calls.common import Found, Key
+from impl.origin.cache.calls.index import Publish, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.origin.cache.calls.operations import Drop
+from impl.origin.cache.disk.file import CacheFile, Name
+from impl.origin.cache.disk.pins import Reservation
+from impl.origin.cache.disk.store import CacheStore
+from impl.origin.cache.index import repairs
+from impl.origin.cache.index.index import Exchange, Index
+from impl.origin.cache.index.replica import IndexReplica, _in_disjoint_runs
+from impl.origin.cache.index.trace import IndexTrace
+from impl.origin.definition.origin import Location, Origin
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.misses import denial_of
 from impl.protocol import cache

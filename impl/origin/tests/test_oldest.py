@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from impl.base.model import Ballot, Head, Order, Quarantine, Rank, Register, Unshipped
 from impl.config.limits import AdvancedSettings
-from impl.origin.exclusive.order.oldest import Oldest, OldestWrite
+from impl.origin.exclusive.shipping.order.oldest import Oldest, OldestWrite
 from impl.protocol.order import position
 
 PAGE = 4

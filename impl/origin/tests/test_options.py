@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from impl.base.errors import InvalidArgument
-from impl.origin.client.requests import SSE, SSE_KEY_ID, OriginRequest, signed
-from impl.origin.definition import Location, Origin
-from impl.origin.options import OPTIONS, OriginOptions, edited
+from impl.origin.definition.options import OPTIONS, OriginOptions, edited
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.client.requests import SSE, SSE_KEY_ID, OriginRequest, signed
 
 
 def test_every_option_sets_the_field_with_its_name() -> None:

@@ -7,7 +7,7 @@ import pytest
 from impl.base.model import Head
 from impl.node.interface import Listing
 from impl.node.tests.rig import context_of
-from impl.origin.exclusive.overlay import Overlay
+from impl.origin.exclusive.reading.overlay import Overlay
 from impl.tests.waiting import run_in_idle_time
 
 PATH = "photos/cat"

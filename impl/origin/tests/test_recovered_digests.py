@@ -9,9 +9,9 @@ import pytest
 
 from impl.base.errors import OriginCorrupted
 from impl.base.model import version_path
-from impl.origin.bucket.records import Record
-from impl.origin.exclusive.importer import _import_of
-from impl.origin.exclusive.paged import PagedBodies
+from impl.origin.exclusive.reading.importer import _import_of
+from impl.origin.exclusive.reading.paged import PagedBodies
+from impl.origin.remote.bucket.records import Record
 from impl.protocol.change import apply
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from impl.base.model import Quarantine, ReplicaSet
 from impl.node.tests.rig import context_of, seen_by
-from impl.origin.exclusive.refusals import OriginQuarantine
+from impl.origin.exclusive.shipping.refusals import OriginQuarantine
 
 
 def test_a_head_that_hits_a_bug_does_not_keep_later_ones_from_being_retried() -> None:

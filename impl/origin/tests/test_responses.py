@@ -23,9 +23,9 @@ from impl.base.errors import (
     OriginUnusable,
     RangeNotAtOrigin,
 )
-from impl.origin.client.link import OriginLink
-from impl.origin.client.requests import OriginRequest, parse
-from impl.origin.client.responses import DOCUMENT_BYTES_MAX, OriginResponse, receive
+from impl.origin.remote.client.link import OriginLink
+from impl.origin.remote.client.requests import OriginRequest, parse
+from impl.origin.remote.client.responses import DOCUMENT_BYTES_MAX, OriginResponse, receive
 
 RESPONSES = (
     (503, "SlowDown", OriginThrottled),

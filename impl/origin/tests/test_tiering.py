@@ -12,7 +12,7 @@ from impl.base.model import NO_BALLOT, Head
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.tests.rig import SETTINGS
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.origin import Location, Origin
 from impl.origin.exclusive import resolver
 from impl.origin.exclusive.tiering import Tiering
 from impl.protocol.change import Result

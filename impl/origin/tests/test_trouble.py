@@ -8,12 +8,12 @@ import pytest
 
 from impl.base.environment import RealClock
 from impl.base.errors import OriginError
-from impl.origin.client.endpoints import Variant
-from impl.origin.client.probe import PROBE_KEY
-from impl.origin.client.requests import OriginRequest
-from impl.origin.client.transport import HttpRequest
-from impl.origin.connections import Origins
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.client.endpoints import Variant
+from impl.origin.remote.client.probe import PROBE_KEY
+from impl.origin.remote.client.requests import OriginRequest
+from impl.origin.remote.client.transport import HttpRequest
+from impl.origin.remote.connections import Origins
 
 ORIGIN = Origin("id", Location("cloud"), "anonymous")
 OK, DENIED = (200, ""), (403, "AccessDenied")
@@ -54,7 +54,7 @@ def test_an_origin_that_refuses_all_reads_is_unhealthy_until_a_read_succeeds(ref
     store = Store(lambda _: OK)
     store.request("k")
     store.policy = lambda url: OK if "list-type" in url else refusal
-    with patch("impl.origin.client.link.log") as log:
+    with patch("impl.origin.remote.client.link.log") as log:
         store.request("k")
         assert store.trouble() and store.trouble()
     log.warning.assert_called_once()
@@ -106,6 +106,6 @@ def test_an_origin_that_denies_the_usual_test_write_is_healthy_while_it_takes_ot
 def test_an_unconfirmed_404_to_a_head_request_does_not_mark_an_origin_healthy(code: str) -> None:
     store = Store(lambda _: (404, code))
     store.request("k")
-    with patch("impl.origin.client.link.log") as log:
+    with patch("impl.origin.remote.client.link.log") as log:
         store.request("k", "HEAD")
     log.info.assert_not_called()

@@ -9,15 +9,15 @@ from msgspec.structs import replace
 
 from impl.base.errors import NewerFormat, OriginCorrupted
 from impl.base.model import ENVELOPE, Attributes, Head
-from impl.origin.bucket import records
-from impl.origin.bucket.interface import OriginObject
-from impl.origin.bucket.labels import CLUSTER, GENERATION, SIGNATURE, Imported
-from impl.origin.bucket.signatures import ACL, is_signed, signature_of, with_doubt
-from impl.origin.exclusive.importer import checked
+from impl.origin.exclusive.reading.importer import checked
 from impl.origin.exclusive.site import SignedSince, SiteRegister
 from impl.origin.exclusive.tier import OriginTier
+from impl.origin.remote.bucket import records
+from impl.origin.remote.bucket.interface import OriginObject
+from impl.origin.remote.bucket.labels import CLUSTER, GENERATION, SIGNATURE, Imported
+from impl.origin.remote.bucket.signatures import ACL, is_signed, signature_of, with_doubt
+from impl.origin.remote.validation import TAGS_LOST, valid_attributes
 from impl.origin.shared.misses import object_headers
-from impl.origin.validation import TAGS_LOST, valid_attributes
 
 VALID = (
     ("expires", "0"),

@@ -11,7 +11,7 @@ from impl.base.model import Ballot, Head, Register, Unshipped
 from impl.config.limits import AdvancedSettings
 from impl.config.tiers import ArchiveSettings
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
-from impl.origin.exclusive.write_back import CONCURRENCY_MIN
+from impl.origin.exclusive.shipping.write_back import CONCURRENCY_MIN
 from impl.protocol.tiering import on_confirm, on_finalize
 from impl.storage.store import Store
 from impl.storage.tests.rig import accepting

@@ -12,9 +12,10 @@ from hypothesis import strategies as st
 
 from impl.base.budget import Budget
 from impl.base.environment import RealRandom
-from impl.origin.pages.blocks import Blocks
-from impl.origin.pages.calls import Body, Key, RenameProvisional
-from impl.origin.pages.written import ProvisionalItems, WrittenPages, _Item
+from impl.origin.cache.calls.common import Body, Key
+from impl.origin.cache.calls.pages import RenameProvisional
+from impl.origin.cache.pages.blocks import Blocks
+from impl.origin.cache.pages.written import ProvisionalItems, WrittenPages, _Item
 from impl.tests.waiting import run_in_idle_time, until
 
 KEY = Key("bucket", "origin", "k")
@@ -106,5 +107,5 @@ def test_a_cache_that_hangs_delays_a_write_only_once_and_holds_only_one_chunk(mo
         cache.is_up.set()
         await until(lambda: cache.pages.budget.held_bytes == 0)
 
-    monkeypatch.setattr("impl.origin.pages.written.WAIT_S_MIN", 0.1)
+    monkeypatch.setattr("impl.origin.cache.pages.written.WAIT_S_MIN", 0.1)
     run_in_idle_time(check())

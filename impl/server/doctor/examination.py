@@ -27,9 +27,9 @@ from impl.config.settings import Settings
 from impl.config.tls import peer_context
 from impl.node.runtime import NodeRuntime
 from impl.node.topology import addresses
-from impl.origin.configured import configured_key, default_origin
-from impl.origin.connections import Origins
-from impl.origin.definition import Origin, origin_of
+from impl.origin.definition.configured import configured_key, default_origin
+from impl.origin.definition.origin import Origin, origin_of
+from impl.origin.remote.connections import Origins
 from impl.server.account_names import AccountNames
 from impl.server.components import COMPONENTS
 from impl.server.config_file import load

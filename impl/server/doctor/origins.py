@@ -13,12 +13,12 @@ from impl.api.admin.examination import Finding
 from impl.api.admin.findings import Check, compare_clock
 from impl.base.errors import AmberioError, NegativeResponse, OriginError, OriginUnavailable
 from impl.cluster.registry.embedded import ExternalRegistry, Wanted, understood
-from impl.origin.bucket.tree import check_root
-from impl.origin.client.client import OriginClient
-from impl.origin.client.probe import probe
-from impl.origin.client.requests import OriginRequest
-from impl.origin.connector import machine_connector
-from impl.origin.definition import AccessKey, Origin
+from impl.origin.definition.origin import AccessKey, Origin
+from impl.origin.remote.bucket.tree import check_root
+from impl.origin.remote.client.client import OriginClient
+from impl.origin.remote.client.probe import probe
+from impl.origin.remote.client.requests import OriginRequest
+from impl.origin.remote.connector import machine_connector
 from impl.server.doctor.machine import check_directory
 
 ORIGINS: Final = Check("origins")

@@ -19,9 +19,9 @@ from impl.base.model import Attributes, Head, Stored
 from impl.config.settings import Settings
 from impl.host.anonymous_files import anonymous_file
 from impl.keys.master import MasterKeys
-from impl.origin.client.link import Traffic
-from impl.origin.definition import Origin
-from impl.origin.pages.calls import Found, Wanted
+from impl.origin.cache.calls.common import Found, Wanted
+from impl.origin.definition.origin import Origin
+from impl.origin.remote.client.link import Traffic
 from impl.protocol.operations import Condition
 from impl.server.http_workers.channel import Piece
 from impl.services.admin.audit_log import AuditEvent

@@ -16,9 +16,9 @@ from impl.base.environment import Clock
 from impl.base.model import NULL_VERSION, Attributes, Head, Stored
 from impl.job_processes.frames import pickled
 from impl.node.interface import ObjectListing, Written
-from impl.origin.client.link import Traffic
-from impl.origin.definition import Origin
-from impl.origin.pages.calls import Found, Wanted
+from impl.origin.cache.calls.common import Found, Wanted
+from impl.origin.definition.origin import Origin
+from impl.origin.remote.client.link import Traffic
 from impl.protocol.messages import LEASED
 from impl.protocol.operations import Condition
 from impl.server.http_workers import messages

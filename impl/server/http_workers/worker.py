@@ -49,9 +49,9 @@ from impl.host.event_loop import run, tune_interpreter
 from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
-from impl.origin.bucket.fence import Instant
-from impl.origin.client.link import Traffic
-from impl.origin.configured import default_origin, default_origin_ids
+from impl.origin.definition.configured import default_origin, default_origin_ids
+from impl.origin.remote.bucket.fence import Instant
+from impl.origin.remote.client.link import Traffic
 from impl.server import logging as logs
 from impl.server.http_workers import messages, remote
 from impl.server.http_workers.bodies import Bodies

@@ -12,7 +12,7 @@ from impl.base.environment import Clock, RealClock, RealRandom
 from impl.job_processes.pool import WorkerPool
 from impl.keys.cluster_keys import ClusterKeys
 from impl.node.tests.rig import SETTINGS
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.server.components import COMPONENTS, lender, s3_operations
 from impl.server.services import Services, master_keys
 from impl.services.recovery.guards import NoCheckpoint

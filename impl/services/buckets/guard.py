@@ -32,7 +32,7 @@ from impl.base.errors import AmberioError, Conflict, OutcomeUnknown
 from impl.base.model import NULL_VERSION, Head, Stored
 from impl.base.s3_errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.node.interface import WriteResult, Written
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.services.rules.bucket import Bucket, creation_id_of, object_path, of_head, path_of
 

@@ -14,10 +14,10 @@ from impl.base.environment import Clock
 from impl.base.errors import AmberioError, InvalidArgument
 from impl.base.model import BUCKETS_START
 from impl.node.interface import ObjectNode
-from impl.origin.cache import Cache
-from impl.origin.definition import Origin
-from impl.origin.events.notifications import changed_keys
-from impl.origin.events.sqs import EventQueue
+from impl.origin.definition.origin import Origin
+from impl.origin.node_cache import Cache
+from impl.origin.shared.events.notifications import changed_keys
+from impl.origin.shared.events.sqs import EventQueue
 from impl.services.registers import is_ours
 
 EVERY_S: Final = 1.0

@@ -29,11 +29,8 @@ from impl.base.model import Head, Stored
 from impl.base.s3_errors import BucketNotEmpty
 from impl.keys.cluster_keys import ClusterKeys
 from impl.node.interface import Written
-from impl.origin.bucket.fence import SiteIdentity, find_owner, read_owner
-from impl.origin.client.nested import nested_prefixes
-from impl.origin.client.probe import probe, region_of
-from impl.origin.connections import without_links
-from impl.origin.definition import (
+from impl.origin.cache.calls.common import Key
+from impl.origin.definition.origin import (
     ALL_BUCKETS,
     RESERVED,
     SEALED_KEY,
@@ -48,7 +45,10 @@ from impl.origin.definition import (
     origin_of,
 )
 from impl.origin.exclusive.transfer.transferrer import Transferrer
-from impl.origin.pages.calls import Key
+from impl.origin.remote.bucket.fence import SiteIdentity, find_owner, read_owner
+from impl.origin.remote.client.nested import nested_prefixes
+from impl.origin.remote.client.probe import probe, region_of
+from impl.origin.remote.connections import without_links
 from impl.origin.service import CacheService
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.services.buckets.service import Buckets, check_origin, write_bucket

@@ -22,8 +22,8 @@ from impl.base.s3_errors import (
     OperationAborted,
 )
 from impl.node.interface import ObjectNode, Written
-from impl.origin import definition
-from impl.origin.interface import TieredNode
+from impl.origin.definition import origin as definition
+from impl.origin.definition.interface import TieredNode
 from impl.protocol.operations import Condition
 from impl.services.buckets.guard import BucketGuard
 from impl.services.encryption.envelope import Method

@@ -22,10 +22,10 @@ from impl.base.environment import Clock
 from impl.base.errors import AmberioError, NoQuorum, NotReady
 from impl.base.model import BUCKETS_START, SYSTEM_START
 from impl.node.interface import ObjectNode
-from impl.origin.definition import Origin, origin_of
+from impl.origin.definition.interface import RoutedNode
+from impl.origin.definition.origin import Origin, origin_of
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.transfer.transferrer import STALE_OBJECTS, STALE_RECORDS, Transferrer, TransferStep
-from impl.origin.interface import RoutedNode
 from impl.protocol.operations import NO_CONDITION
 from impl.services.buckets.origins import Attachments
 from impl.services.registers import is_ours, live_head, walk

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 from impl.base.errors import AmberioError, NegativeResponse, ReplacedMeanwhile
 from impl.base.requester import in_background, note_list_began
 from impl.node.interface import ObjectNode
-from impl.origin.client.client import patiently
-from impl.origin.definition import Origin
-from impl.origin.pages.calls import Key, Wanted
+from impl.origin.cache.calls.common import Key, Wanted
+from impl.origin.definition.origin import Origin
+from impl.origin.remote.client.client import patiently
 from impl.origin.service import CacheService
 from impl.origin.shared.bucket import SharedBucket
 from impl.protocol.cache import PageQuery

@@ -67,7 +67,7 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return whether the envelope, whose data key is `secret`, may be opened for the object at `path`.
 
         An envelope of format 1 without a binding opens under any name. If one from an origin is not known to be
-        genuine, `doubted_ms` is its time there (impl/origin/bucket/signatures.py), and must be trusted.
+        genuine, `doubted_ms` is its time there (impl/origin/remote/bucket/signatures.py), and must be trusted.
         """
         is_unbound = self.format == UNNUMBERED and not self.binding
         if self.doubted_ms and self.doubted_ms >= trusted_before_ms:

@@ -45,7 +45,7 @@ from impl.base.model import (
 from impl.keys.cluster_keys import Canary, ClusterKeys, KeyUse, State
 from impl.keys.master import MasterKeys, key_ids_in
 from impl.node.versions.reading import versions_of
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.protocol.operations import Condition
 from impl.protocol.versions import has_history
 from impl.services.encryption.envelope import envelope_of

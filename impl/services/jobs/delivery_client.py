@@ -15,7 +15,7 @@ from impl.base.errors import TargetUnavailable
 from impl.base.text import BadText
 from impl.config.apis import TargetSettings
 from impl.config.tls import client_context
-from impl.origin.bucket.labels import encoded_word
+from impl.origin.remote.bucket.labels import encoded_word
 from impl.services.jobs.delivery import Body, Reply
 
 if TYPE_CHECKING:

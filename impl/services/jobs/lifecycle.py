@@ -22,7 +22,7 @@ from impl.base.errors import AmberioError
 from impl.base.model import SYSTEM_START, Attributes, Head, Stored, attribute, with_attribute
 from impl.node.interface import Listing, Written
 from impl.node.versions.reading import version_of, versions_of
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.protocol.retention import Clearance, lock_of, may_remove
 from impl.protocol.tiering import EVICT_AFTER

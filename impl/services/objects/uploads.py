@@ -21,7 +21,7 @@ from typing import Final
 
 from impl.base.errors import AmberioError
 from impl.base.model import UPLOAD_PARTS_START, UPLOADS_START, Head
-from impl.origin.interface import TieredNode
+from impl.origin.definition.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION
 from impl.services.registers import is_ours, walk
 from impl.services.rules.bucket import Bucket, creation_id_of, path_of

@@ -11,9 +11,9 @@ from impl.base.formats import UNNUMBERED
 from impl.base.model import BUCKETS_START, VOLUME_OBJECTS_START, attribute
 from impl.keys.cluster_keys import CANARY, Canary
 from impl.keys.master import MasterKeys
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.definition import ATTRIBUTE, Origin
+from impl.origin.definition.origin import ATTRIBUTE, Origin
 from impl.origin.exclusive.site import SIGNED_SINCE_PATH, SignedSince, signed_since_in
+from impl.origin.remote.bucket.interface import OriginBucket
 from impl.services.recovery import layout
 from impl.services.recovery.layout import (
     CONFIGURATION,

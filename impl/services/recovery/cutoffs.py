@@ -19,11 +19,11 @@ import msgspec
 
 from impl.base.errors import NoQuorum, NotAtOrigin, OriginError, Unrecoverable
 from impl.origin.access import OriginAccess
-from impl.origin.bucket import records
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.definition import SITE_START
+from impl.origin.definition.origin import SITE_START
 from impl.origin.exclusive.resolver import CUTOFFS_START, Cutoff, cutoff_in
 from impl.origin.exclusive.tier import OriginTier
+from impl.origin.remote.bucket import records
+from impl.origin.remote.bucket.interface import OriginBucket
 from impl.protocol.operations import NO_CONDITION
 from impl.services.recovery.checkpoint import ClusterCheckpoint
 from impl.services.recovery.store import SiteStore

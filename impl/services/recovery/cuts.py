@@ -21,9 +21,9 @@ from impl.base.model import (
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.cluster_keys import CANARY, Canary, ClusterKeys
 from impl.node.interface import ObjectNode
-from impl.origin.definition import ATTRIBUTE, Origin, StoredKey, encode, origin_of
+from impl.origin.definition.interface import RoutedNode
+from impl.origin.definition.origin import ATTRIBUTE, Origin, StoredKey, encode, origin_of
 from impl.origin.exclusive.resolver import Resolver
-from impl.origin.interface import RoutedNode
 from impl.services.recovery.contents import SAVED, section_of
 from impl.services.recovery.layout import CONFIGURATION, SETTINGS, Configuration, SavedRegister, Section
 from impl.services.recovery.record import CheckpointRecord

@@ -15,8 +15,8 @@ from impl.base.model import (
     object_of,
 )
 from impl.origin.access import OriginAccess
-from impl.origin.definition import SITE_START
-from impl.origin.interface import RoutedNode
+from impl.origin.definition.interface import RoutedNode
+from impl.origin.definition.origin import SITE_START
 from impl.services.buckets.transfers import Transfers
 from impl.services.external_log import ExternalLog
 from impl.services.recovery.contents import prefixes_of, section_of

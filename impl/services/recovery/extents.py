@@ -12,7 +12,7 @@ from impl.base.errors import (
 from impl.base.model import (
     VOLUME_OBJECTS_START,
 )
-from impl.origin.interface import RoutedNode
+from impl.origin.definition.interface import RoutedNode
 from impl.services.recovery.layout import VOLUMES
 from impl.services.recovery.publisher import Publisher
 from impl.services.recovery.record import change_record, read_record

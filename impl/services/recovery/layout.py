@@ -22,7 +22,7 @@ from impl.base.errors import BadSeal
 from impl.base.formats import UNNUMBERED, format_in, require_known
 from impl.base.model import Attributes
 from impl.keys.master import MasterKey, MasterKeys
-from impl.origin.definition import MANIFEST_KEY, SITE_START
+from impl.origin.definition.origin import MANIFEST_KEY, SITE_START
 
 FORMAT: Final = 2
 MANIFEST: Final = MANIFEST_KEY

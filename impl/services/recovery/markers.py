@@ -1,4 +1,4 @@
-"""The list of origins whose outdated checkpoint still lacks its marker (impl/origin/bucket/outdated.py).
+"""The list of origins whose outdated checkpoint still lacks its marker (impl/origin/remote/bucket/outdated.py).
 
 A site must be able to leave an origin that does not answer. But a recovery from there would bring back revoked keys, so
 the site remembers the origin until it has written the marker, or until an operator has taken that duty over.
@@ -11,7 +11,7 @@ import structlog
 
 from impl.base.model import SYSTEM_START, WholeBody
 from impl.node.interface import ObjectNode
-from impl.origin.definition import SITE_START, Origin
+from impl.origin.definition.origin import SITE_START, Origin
 from impl.origin.exclusive.resolver import Resolver
 from impl.protocol.operations import NO_CONDITION
 from impl.services.recovery.record import read_record

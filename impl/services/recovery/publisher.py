@@ -17,12 +17,12 @@ from impl.base.environment import Clock, Random
 from impl.base.errors import BadSeal, CheckpointDamaged, ForeignCheckpoint, KeyUnavailable, OriginChanged, Overloaded
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.cluster_keys import ClusterKeys
-from impl.origin.bucket.outdated import unmark
-from impl.origin.bucket.retries import InDoubt
-from impl.origin.client.exchange import in_exchange
+from impl.origin.definition.interface import RoutedNode
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
-from impl.origin.interface import RoutedNode
+from impl.origin.remote.bucket.outdated import unmark
+from impl.origin.remote.bucket.retries import InDoubt
+from impl.origin.remote.client.exchange import in_exchange
 from impl.protocol.site_events import AbandonOrigin, DeleteSeries, Exchange, LeaveOrigin, ListSeries
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in

@@ -9,7 +9,7 @@ from impl.base.errors import Overloaded
 from impl.base.model import BUCKETS_START, CONTROL_START, SYSTEM_START, Head, WholeBody
 from impl.keys.cluster_keys import CANARY
 from impl.node.interface import ObjectNode
-from impl.origin.definition import Origin
+from impl.origin.definition.origin import Origin
 from impl.protocol.operations import Condition
 from impl.services.recovery.layout import Home, SavedRegister
 from impl.services.registers import live_head, whole_body

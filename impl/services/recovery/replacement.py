@@ -16,8 +16,8 @@ from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import AmberioError, Fenced, NoQuorum, NotReady
 from impl.base.model import BUCKETS_START
 from impl.origin.access import OriginAccess
-from impl.origin.bucket.fence import Instant, OriginFence
-from impl.origin.client.link import SILENT_AFTER_S
+from impl.origin.remote.bucket.fence import Instant, OriginFence
+from impl.origin.remote.client.link import SILENT_AFTER_S
 from impl.services.recovery.record import read_record
 from impl.services.registers import walk
 

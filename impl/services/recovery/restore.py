@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from impl.base.concurrency import each
 from impl.base.model import BUCKETS_START, CONTROL_START, WholeBody, attribute, with_attribute
-from impl.origin import definition
-from impl.origin.interface import RoutedNode
+from impl.origin.definition import origin as definition
+from impl.origin.definition.interface import RoutedNode
 from impl.protocol.operations import Condition
 from impl.services.encryption.rotation import IMPORT_RECORDED
 from impl.services.recovery.checkpoint import ClusterCheckpoint

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from impl.base.errors import NotReady
 from impl.base.model import Head
 from impl.origin.access import OriginAccess
-from impl.origin.interface import RoutedNode
+from impl.origin.definition.interface import RoutedNode
 from impl.services.recovery.contents import prefixes_of
 from impl.services.recovery.extents import Extents
 from impl.services.recovery.layout import Section

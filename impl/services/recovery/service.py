@@ -48,7 +48,7 @@ from impl.base.model import (
     object_of,
 )
 from impl.keys.cluster_keys import CANARY, ClusterKeys
-from impl.origin.definition import KEYS_START
+from impl.origin.definition.origin import KEYS_START
 from impl.protocol import site_events as events
 from impl.services.buckets.guard import is_marked
 from impl.services.buckets.transfers import TransferStatus

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from impl.base.concurrency import each
 from impl.base.errors import BadSeal, CheckpointDamaged, NotAtOrigin, OriginCorrupted, OriginRefused
-from impl.origin.bucket.interface import PAGE_MAX, OriginBucket
+from impl.origin.remote.bucket.interface import PAGE_MAX, OriginBucket
 from impl.services.recovery import layout
 from impl.services.recovery.layout import MANIFEST, CheckpointManifest, Chunk, SavedRegister, Section
 

@@ -17,13 +17,13 @@ from impl.base.errors import AmberioError, Fenced, NoQuorum, OriginError, Unreco
 from impl.base.model import WholeBody
 from impl.keys.cluster_keys import ClusterKeys
 from impl.origin.access import OriginAccess
-from impl.origin.bucket.fence import WAIT_LEASES, OriginFence, SiteIdentity, read_fence
-from impl.origin.bucket.fence_trace import RECOVERY
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.interface import RoutedNode
+from impl.origin.definition.options import with_url
+from impl.origin.definition.origin import Location, Origin
 from impl.origin.exclusive.site import SITE_PATH
 from impl.origin.exclusive.tier import DISCOVERED_START
-from impl.origin.interface import RoutedNode
-from impl.origin.options import with_url
+from impl.origin.remote.bucket.fence import WAIT_LEASES, OriginFence, SiteIdentity, read_fence
+from impl.origin.remote.bucket.fence_trace import RECOVERY
 from impl.protocol import site_events as events
 from impl.protocol.operations import Condition
 from impl.services.external_log import ExternalLog

@@ -14,11 +14,11 @@ from impl.base.environment import Random
 from impl.base.errors import AmberioError, CheckpointDamaged, NotAtOrigin, Unrecoverable
 from impl.base.model import BUCKETS_START, VOLUME_CATALOG, attribute
 from impl.keys.master import MasterKeys
-from impl.origin.bucket import labels, records
-from impl.origin.bucket.fence import read_fence
-from impl.origin.bucket.interface import OriginBucket, OriginEntry
-from impl.origin.bucket.outdated import is_marked
-from impl.origin.definition import RESERVED, SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
+from impl.origin.definition.origin import RESERVED, SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
+from impl.origin.remote.bucket import labels, records
+from impl.origin.remote.bucket.fence import read_fence
+from impl.origin.remote.bucket.interface import OriginBucket, OriginEntry
+from impl.origin.remote.bucket.outdated import is_marked
 from impl.services.encryption.rotation import sealed_in
 from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
 from impl.services.recovery.layout import MANIFEST, TABLES_START, VOLUMES, header_in

@@ -1,4 +1,4 @@
-"""The part of a recovery's dry run that checks the records of versions (impl/origin/bucket/records.py)."""
+"""The part of a recovery's dry run that checks the records of versions (impl/origin/remote/bucket/records.py)."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager, suppress
@@ -8,8 +8,8 @@ from impl.base.concurrency import each
 from impl.base.environment import Random
 from impl.base.errors import NotAtOrigin, OriginChanged, OriginCorrupted
 from impl.base.model import STORED_BYTES, attribute
-from impl.origin.bucket import records
-from impl.origin.bucket.interface import PAGE_MAX
+from impl.origin.remote.bucket import records
+from impl.origin.remote.bucket.interface import PAGE_MAX
 from impl.services.recovery.store import SiteStore
 
 SAMPLED_RECORDS: Final = 16

@@ -11,8 +11,8 @@ from typing import Final
 
 from impl.base.errors import AmberioError, Fenced, ForeignCheckpoint, OutcomeUnknown
 from impl.origin.access import OriginAccess
+from impl.origin.definition.interface import RoutedNode
 from impl.origin.exclusive.tier import OriginTier
-from impl.origin.interface import RoutedNode
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.cuts import catalog_modes
 from impl.services.recovery.layout import TABLES_START, VOLUMES

@@ -18,8 +18,8 @@ from impl.access.principal import Bindings
 from impl.access.restrictions import Restriction
 from impl.base.model import BUCKET_OWNER, BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 from impl.base.s3_errors import InvalidBucketName, InvalidRequest
-from impl.origin import definition
-from impl.origin.definition import Origin
+from impl.origin.definition import origin as definition
+from impl.origin.definition.origin import Origin
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.elements import Element, Stripped
 from impl.services.rules.lifecycle import LifecycleConfiguration

@@ -13,8 +13,8 @@ import yaml
 
 from checker.history import Fault
 from impl.base.errors import OriginError
-from impl.origin.bucket.interface import ObjectLabel
-from impl.origin.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.interface import ObjectLabel
+from impl.origin.remote.bucket.retries import OriginLimits
 from impl.tests.waiting import IdleTimeLoop, run_in_idle_time
 from tracegen.amberio.cluster.origin.s3 import BUCKET, ProxiedOrigin
 from tracegen.amberio.cluster.sim.environment import SimClock

@@ -6,9 +6,9 @@ from collections.abc import Awaitable
 
 import pytest
 
-from impl.origin.bucket.interface import ALWAYS, ObjectLabel
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.client.transport import HttpRequest
+from impl.origin.remote.bucket.interface import ALWAYS, ObjectLabel
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.client.transport import HttpRequest
 from tracegen.amberio.cluster.sim.environment import SimClock
 from tracegen.amberio.cluster.sim.origin import SimBucket
 from tracegen.amberio.cluster.sim.transport import DEFAULT_ENDPOINT, SimTransport, open_bucket

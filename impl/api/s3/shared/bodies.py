@@ -14,8 +14,8 @@ from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Digests
 from impl.base.request_scope import reserve
 from impl.node.interface import BodySource
-from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest
-from impl.origin.pages.written import WrittenBody
+from impl.origin.cache.pages.written import WrittenBody
+from impl.origin.remote.client.requests import PAYLOAD_HASH, OriginRequest
 
 CHUNK_BYTES: Final = 256 * 1024
 """The size of the chunks sent to the origin. A body up to this size is sent whole, with its digests in headers."""

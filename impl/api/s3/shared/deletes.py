@@ -16,8 +16,8 @@ from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
 from impl.base import concurrency
 from impl.base.errors import AmberioError, OriginUnavailable
 from impl.base.s3_errors import NotImplementedByS3
-from impl.origin.client.requests import OriginRequest, content_md5, parse
-from impl.origin.client.responses import OriginResponse
+from impl.origin.remote.client.requests import OriginRequest, content_md5, parse
+from impl.origin.remote.client.responses import OriginResponse
 from impl.origin.shared.misses import object_headers, observation_of
 from impl.protocol.cache import ABSENT, Description, Observation
 

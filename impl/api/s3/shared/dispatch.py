@@ -21,7 +21,7 @@ from impl.api.s3.wire import acls, sse
 from impl.api.s3.wire.requests import RestoreRequest
 from impl.base.requester import requested_max_age_s
 from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NoSuchKey, NotImplementedByS3
-from impl.origin.client.requests import OriginRequest, content_md5
+from impl.origin.remote.client.requests import OriginRequest, content_md5
 
 STREAMED: Final = frozenset({"PutObject", "UploadPart"})
 """The operations whose bodies flow to the origin while they arrive, and so must arrive no faster than that."""

@@ -19,11 +19,11 @@ from impl.api.s3.wire import acls, lock_headers, metadata, xml
 from impl.api.s3.wire.chunked import stored_encoding
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.base.s3_errors import InvalidArgument, NotImplementedByS3
-from impl.origin.client.requests import parse
-from impl.origin.client.responses import OriginResponse
-from impl.origin.definition import UNPACKING, Origin
+from impl.origin.definition.origin import UNPACKING, Origin
+from impl.origin.remote.client.requests import parse
+from impl.origin.remote.client.responses import OriginResponse
+from impl.origin.remote.validation import valid_headers
 from impl.origin.shared.misses import object_headers
-from impl.origin.validation import valid_headers
 
 _NOT_PASSED: Final = frozenset(
     {*EVERYWHERE, *acls.HEADERS, "content-length", "x-amz-source-expected-bucket-owner", "body"}

@@ -17,10 +17,10 @@ from impl.base.errors import OriginRefused
 from impl.base.request_scope import parsed
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import Summary
-from impl.origin.client.cursors import Bookmark
-from impl.origin.client.listing import REPLACEMENT, key_decoder, listed_object
-from impl.origin.client.requests import OriginRequest, parse
-from impl.origin.definition import RESERVED, Origin
+from impl.origin.definition.origin import RESERVED, Origin
+from impl.origin.remote.client.cursors import Bookmark
+from impl.origin.remote.client.listing import REPLACEMENT, key_decoder, listed_object
+from impl.origin.remote.client.requests import OriginRequest, parse
 from impl.origin.shared.lists import WITH_RESTORE_STATUS, description_of, visible_names
 from impl.protocol.cache import ABSENT, Observation, Page, PageQuery
 from impl.protocol.key_ranges import below

@@ -15,8 +15,8 @@ from impl.base.errors import NegativeResponse, ReplacedMeanwhile
 from impl.base.requester import current_read, requested_max_age_s
 from impl.base.s3_errors import NoSuchKey
 from impl.base.summary import CHECKSUM_START
-from impl.origin.client.requests import OriginRequest
-from impl.origin.pages.calls import Found, Wanted
+from impl.origin.cache.calls.common import Found, Wanted
+from impl.origin.remote.client.requests import OriginRequest
 from impl.origin.shared.bucket import SharedBucket
 from impl.services.encryption.streams import begun
 

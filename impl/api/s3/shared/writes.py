@@ -25,13 +25,13 @@ from impl.base.errors import AmberioError, NegativeResponse, OriginUnusable
 from impl.base.model import Head
 from impl.base.s3_errors import InvalidRequest
 from impl.base.summary import CHECKSUM_START
-from impl.origin.client.requests import OriginRequest, text_of
-from impl.origin.client.responses import OriginResponse
-from impl.origin.definition import Origin, StoredKey
-from impl.origin.pages.calls import Key
-from impl.origin.pages.written import WrittenBody
+from impl.origin.cache.calls.common import Key
+from impl.origin.cache.pages.written import WrittenBody
+from impl.origin.definition.origin import Origin, StoredKey
+from impl.origin.remote.client.requests import OriginRequest, text_of
+from impl.origin.remote.client.responses import OriginResponse
+from impl.origin.remote.validation import CONTENT_TYPE_DEFAULT
 from impl.origin.shared.bucket import SharedBucket
-from impl.origin.validation import CONTENT_TYPE_DEFAULT
 from impl.protocol.lineage import is_md5
 from impl.services.encryption.streams import Content
 from impl.services.objects.spool import spooled

@@ -21,7 +21,7 @@ from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import CompleteMultipartUpload, CompletePart
 from impl.base.errors import TargetUnavailable
 from impl.config.apis import RuleSettings, TargetSettings
-from impl.origin.definition import Location, Origin
+from impl.origin.definition.origin import Location, Origin
 from impl.origin.exclusive.tier import OriginTier
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message

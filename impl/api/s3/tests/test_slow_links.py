@@ -17,7 +17,7 @@ from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Declared
 from impl.base.s3_errors import BadDigest
-from impl.origin.client.requests import OriginRequest
+from impl.origin.remote.client.requests import OriginRequest
 from impl.services.rules.bucket import Bucket
 
 CONTENT = Random(1).randbytes(2 * CHUNK_BYTES + 1000)

@@ -24,8 +24,8 @@ from impl.base.s3_errors import (
     MetadataTooLarge,
 )
 from impl.base.summary import CHECKSUM_TYPE, STORAGE_CLASS
-from impl.origin.bucket.labels import encoded_word
-from impl.origin.validation import (
+from impl.origin.remote.bucket.labels import encoded_word
+from impl.origin.remote.validation import (
     CONTENT_TYPE_CHARS_MAX,
     CONTENT_TYPE_DEFAULT,
     HEADERS_BYTES_MAX,

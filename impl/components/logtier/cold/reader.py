@@ -13,7 +13,7 @@ from impl.components.logtier.cold.manifest import LogManifest, SortedRun
 from impl.components.logtier.cold.runs import BLOCK_BYTES_MAX, Block, RunIndex, index_of, rows_of, size_of
 from impl.components.logtier.errors import HistoryExpired, LogGap
 from impl.components.logtier.hot.engine import LogRow
-from impl.origin.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.interface import OriginBucket
 from impl.tracing.tracer import SharedTrace
 
 READ_AHEAD_BYTES_MAX: Final = 4 * 1024 * 1024

@@ -1,1 +1,4 @@
-"""Keeps what exclusive buckets have on a node within `cache.size_bytes`; `limit.py` says how."""
+"""Keeps what exclusive buckets have on a node within `cache.size_bytes`; `limit.py` says how.
+
+`restorer.py` and `archived.py` bring bodies back.
+"""

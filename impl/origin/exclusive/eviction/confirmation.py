@@ -15,11 +15,11 @@ from impl.base.errors import AmberioError
 from impl.base.model import ORIGIN_ETAG, Head, Register, attribute, is_version
 from impl.base.summary import STORAGE_CLASS
 from impl.node.context import NodeContext
-from impl.origin.bucket import labels
-from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
 from impl.origin.exclusive.resolver import Resolver
-from impl.origin.exclusive.shipper import Shipper
+from impl.origin.exclusive.shipping.shipper import Shipper
 from impl.origin.exclusive.tier import OriginTier
+from impl.origin.remote.bucket import labels
+from impl.origin.remote.bucket.interface import PAGE_MAX, OriginEntry
 from impl.protocol.lineage import earlier_operations
 from impl.protocol.tiering import holds, may_evict
 

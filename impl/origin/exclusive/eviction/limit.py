@@ -26,7 +26,7 @@ from impl.base.model import PART_BYTES, VERSIONS_START, Register, object_of, rep
 from impl.base.shares import SHARE, Shares
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
-from impl.origin.disk.store import CacheStore
+from impl.origin.cache.disk.store import CacheStore
 from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.parts import BACKOFF_FACTOR, BACKOFF_S_MAX, LOW_MARK, PartEvictor
 from impl.origin.exclusive.eviction.rows import PAGE_PAUSE_S, Kind, RowEvictor

@@ -23,15 +23,15 @@ from impl.base.summary import STORAGE_CLASS
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
-from impl.origin.bucket import labels
-from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.usage import heads_below
-from impl.origin.exclusive.known import KnownKeys, evicted_state
+from impl.origin.exclusive.reading.known import KnownKeys, evicted_state
+from impl.origin.exclusive.reading.trace import LookupTrace
 from impl.origin.exclusive.resolver import Resolver
-from impl.origin.exclusive.stores.nested_keys import NestedKeys
+from impl.origin.exclusive.shipping.stores.nested_keys import NestedKeys
 from impl.origin.exclusive.tier import OPAQUE_START, OriginTier
-from impl.origin.exclusive.trace import LookupTrace
+from impl.origin.remote.bucket import labels
+from impl.origin.remote.bucket.interface import OriginEntry
 from impl.protocol.lineage import is_multipart, only_creates, own_operations
 from impl.protocol.operations import Condition, Evict, Forget, Put
 from impl.protocol.tiering import UNNAMED, eviction_of, names_write

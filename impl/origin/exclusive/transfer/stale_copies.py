@@ -19,10 +19,10 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.interface import ObjectNode
 from impl.node.versions.reading import version_of
-from impl.origin.bucket import labels
-from impl.origin.bucket.fence import FENCE_KEY
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.tiering import Tiering
+from impl.origin.remote.bucket import labels
+from impl.origin.remote.bucket.fence import FENCE_KEY
 from impl.protocol import versions
 from impl.protocol.operations import READ, Admit, Amend, Condition, Delete, Mark, Write, with_terms
 from impl.protocol.tiering import Seen, as_ours, is_conflict

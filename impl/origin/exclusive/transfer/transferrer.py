@@ -34,12 +34,12 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.replica.records import OriginRecords
 from impl.node.versions.reading import versions_of
-from impl.origin.exclusive.order.barriers import BehindQuarantine, HeldBack
-from impl.origin.exclusive.overlay import unaddressable_paths
+from impl.origin.definition.interface import TieredNode
+from impl.origin.exclusive.reading.overlay import unaddressable_paths
 from impl.origin.exclusive.resolver import Route
+from impl.origin.exclusive.shipping.order.barriers import BehindQuarantine, HeldBack
 from impl.origin.exclusive.tiering import Tiering
 from impl.origin.exclusive.transfer.stale_copies import StaleCopies, remove_placeholder
-from impl.origin.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION, Condition, Delete
 from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import NO_LOCK, Clearance, lock_of

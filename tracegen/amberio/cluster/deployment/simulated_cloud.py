@@ -11,7 +11,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from impl.access.credentials import Credential, Credentials, Identity
-from impl.origin.client.transport import HttpRequest, HttpResponse
+from impl.origin.remote.client.transport import HttpRequest, HttpResponse
 from tracegen.amberio.cluster.client.sender import send_once
 from tracegen.amberio.cluster.sim.cluster import SimCluster
 from tracegen.amberio.cluster.sim.origin import SimBucket

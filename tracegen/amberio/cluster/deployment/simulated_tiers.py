@@ -11,11 +11,11 @@ from impl.components.logtier.recovery import reseed
 from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment, LogSizes
 from impl.config.settings import Settings
-from impl.origin.bucket.directory import DirectoryBucket
-from impl.origin.bucket.interface import OriginBucket
-from impl.origin.bucket.remote import RemoteBucket
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.client.link import OriginLink
+from impl.origin.remote.bucket.directory import DirectoryBucket
+from impl.origin.remote.bucket.interface import OriginBucket
+from impl.origin.remote.bucket.remote import RemoteBucket
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.client.link import OriginLink
 from impl.tracing.tracer import SharedTrace
 from tracegen.amberio.cluster.sim.cluster import SimCluster
 from tracegen.amberio.cluster.sim.environment import SimRandom

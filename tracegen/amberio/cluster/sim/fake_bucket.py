@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import islice, takewhile
 
 from impl.base.model import PART_BYTES
-from impl.origin.bucket.interface import ObjectLabel, OriginCondition, OriginEntry, OriginObject, OriginPage
+from impl.origin.remote.bucket.interface import ObjectLabel, OriginCondition, OriginEntry, OriginObject, OriginPage
 from tracegen.amberio.cluster import foreign
 from tracegen.amberio.cluster.origin.metadata import GENERATION, SHIP
 from tracegen.amberio.cluster.sim.environment import EPOCH_MS

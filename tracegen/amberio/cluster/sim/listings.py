@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final
 from urllib.parse import quote, unquote
 
-from impl.origin.bucket.interface import OriginObject
+from impl.origin.remote.bucket.interface import OriginObject
 from tracegen.amberio.model.steps import common_prefix
 from tracegen.backends.origin_flaws import Flaw, Hiding
 

@@ -26,10 +26,10 @@ from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.node.environment import NodeEnvironment
 from impl.node.startup.bootstrap import Uninitialised
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.bucket.tree import DirectoryTree
-from impl.origin.client.transport import Transport, TransportError
-from impl.origin.environment import OriginEnvironment
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.tree import DirectoryTree
+from impl.origin.remote.client.transport import Transport, TransportError
+from impl.origin.remote.environment import OriginEnvironment
 from impl.server.components import COMPONENTS
 from impl.server.configuration import NodeConfig, SharedConfig
 from impl.server.process import Reloads, StopSignals

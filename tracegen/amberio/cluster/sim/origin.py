@@ -18,11 +18,11 @@ from typing import Final, Literal, NamedTuple
 
 from impl.base.environment import RealDisk
 from impl.base.model import PART_BYTES
-from impl.origin.bucket.directory import DirectoryBucket
-from impl.origin.bucket.interface import ALWAYS, ObjectLabel, OriginObject
-from impl.origin.bucket.retries import READ_STARTS
-from impl.origin.bucket.tree import DirectoryTree
-from impl.origin.client.link import OriginLink
+from impl.origin.remote.bucket.directory import DirectoryBucket
+from impl.origin.remote.bucket.interface import ALWAYS, ObjectLabel, OriginObject
+from impl.origin.remote.bucket.retries import READ_STARTS
+from impl.origin.remote.bucket.tree import DirectoryTree
+from impl.origin.remote.client.link import OriginLink
 from tracegen.amberio.cluster import foreign
 from tracegen.amberio.cluster.origin.records import is_reserved
 from tracegen.amberio.cluster.origin.response_log import ResponseLog

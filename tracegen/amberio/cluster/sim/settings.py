@@ -25,7 +25,7 @@ from impl.config.settings import JobSettings, Settings
 from impl.config.source import Errors, Source
 from impl.config.storage import BodySettings, EngineName, StorageSettings
 from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
-from impl.origin.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.retries import OriginLimits
 from impl.protocol.placement import Site, place
 from impl.protocol.upgrade import NEWEST
 from impl.server.components import ServerSettings

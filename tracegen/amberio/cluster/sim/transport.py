@@ -21,14 +21,14 @@ from xml.sax.saxutils import escape
 
 from impl.base.environment import Clock
 from impl.base.errors import AmberioError
-from impl.origin.bucket.interface import DIGEST_NAME, HEADERS, ObjectLabel, OriginCondition
-from impl.origin.bucket.remote import RemoteBucket
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.client.requests import parse
-from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
-from impl.origin.connector import Connector
-from impl.origin.definition import AccessKey, Location, Origin
-from impl.origin.environment import origin_environment
+from impl.origin.definition.origin import AccessKey, Location, Origin
+from impl.origin.remote.bucket.interface import DIGEST_NAME, HEADERS, ObjectLabel, OriginCondition
+from impl.origin.remote.bucket.remote import RemoteBucket
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.client.requests import parse
+from impl.origin.remote.client.transport import HttpRequest, HttpResponse, TransportError
+from impl.origin.remote.connector import Connector
+from impl.origin.remote.environment import origin_environment
 from tracegen.amberio.cluster.scripting import xml
 from tracegen.amberio.cluster.sim.environment import SimRandom
 from tracegen.amberio.cluster.sim.fake_bucket import BucketFailure, FakeBucket

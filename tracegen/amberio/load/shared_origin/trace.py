@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from impl.origin.index.trace import UNKNOWN, age_ms
+from impl.origin.cache.index.trace import UNKNOWN, age_ms
 from impl.protocol.key_ranges import below
 from impl.tracing.tracer import SharedTrace
 from tracegen.amberio.cluster.procedures.operator import Operator

@@ -56,7 +56,7 @@ BACKLOG_S: Final = 25.0
 """The extra time allowed for a final write if a full write-back backlog may refuse it.
 
 Without healing, the node that should ship an object may lack its head, and another node takes over only after this long
-(impl/origin/exclusive/write_back.py).
+(impl/origin/exclusive/shipping/write_back.py).
 """
 POLL_S: Final = 0.1
 SIZE_BYTES: Final = 24

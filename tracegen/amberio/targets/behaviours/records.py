@@ -6,7 +6,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from impl.base.model import NULL_VERSION, Head, version_id_of, version_path
-from impl.origin.exclusive.versions.order import ShipmentOrder
+from impl.origin.exclusive.shipping.versions.order import ShipmentOrder
 from tracegen.amberio.cluster.sim.simulation import Simulation
 from tracegen.amberio.targets.behaviours.adapter import Adapter
 

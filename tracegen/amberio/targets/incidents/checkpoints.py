@@ -21,7 +21,7 @@ from impl.components.volumes.gateway import LINGER_S, MAINTAIN_EVERY_S
 from impl.components.volumes.log.objects import VolumeLayout
 from impl.config.storage import KeySettings
 from impl.keys.master import MasterKeys
-from impl.origin.bucket.interface import OriginBucket, OriginObject
+from impl.origin.remote.bucket.interface import OriginBucket, OriginObject
 from impl.server.server import Server
 from impl.services.recovery.checkpoint import ClusterCheckpoint, read_checkpoint
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS

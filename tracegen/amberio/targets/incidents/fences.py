@@ -6,9 +6,9 @@ from contextlib import suppress
 from typing import Final
 
 from impl.base.errors import Fenced
-from impl.origin.bucket.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
-from impl.origin.client.link import SILENT_AFTER_S
-from impl.origin.definition import ALL_BUCKETS
+from impl.origin.definition.origin import ALL_BUCKETS
+from impl.origin.remote.bucket.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
+from impl.origin.remote.client.link import SILENT_AFTER_S
 from tracegen.amberio.cluster.scripting import POLL_S, expect, until
 from tracegen.amberio.cluster.sim.environment import SimClock
 from tracegen.amberio.cluster.sim.transport import open_bucket

@@ -12,9 +12,9 @@ from typing import Final
 from unittest.mock import patch
 
 from impl.config.tiers import KEY_BYTES_MAX
-from impl.origin.bucket.interface import OriginObject
-from impl.origin.client.probe import PROBE_KEY
 from impl.origin.exclusive.tier import PROBE_EVERY_S
+from impl.origin.remote.bucket.interface import OriginObject
+from impl.origin.remote.client.probe import PROBE_KEY
 from tracegen.amberio.cluster import foreign
 from tracegen.amberio.cluster.client.retrying import AS_ROOT, ORIGINS
 from tracegen.amberio.cluster.scripting import completion, expect, tagging, until, versioning

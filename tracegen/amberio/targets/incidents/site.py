@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from impl.base.model import INLINE_BODY_BYTES_MAX
-from impl.origin.bucket.interface import OriginObject
+from impl.origin.remote.bucket.interface import OriginObject
 from tracegen.amberio.cluster.client.retrying import Client
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
 from tracegen.amberio.cluster.origin.records import is_reserved

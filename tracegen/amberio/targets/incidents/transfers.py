@@ -9,7 +9,7 @@ from zlib import crc32
 
 import msgspec
 
-from impl.origin.bucket.fence import FENCE_KEY, FenceRecord
+from impl.origin.remote.bucket.fence import FENCE_KEY, FenceRecord
 from tracegen.amberio.cluster.origin.records import is_reserved
 from tracegen.amberio.cluster.scripting import expect
 from tracegen.amberio.targets.incidents.origin import FORGETTING, THREE

@@ -11,7 +11,7 @@ from impl.base.model import Ballot
 from impl.node.membership.calls import DiskCopies, RowCopies, RowCopy
 from impl.node.membership.inventory import Inventory
 from impl.node.membership.ledger import CHECKS_MAX, Ledger, LedgerEntry, OriginCopy, StripeHealth, Survives, combined
-from impl.origin.exclusive.restorer import Restorer
+from impl.origin.exclusive.eviction.restorer import Restorer
 from tracegen.amberio.cluster.scripting import until
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.targets.case import Case

@@ -17,10 +17,10 @@ from impl.base.errors import (
     OriginThrottled,
     OriginUnavailable,
 )
-from impl.origin.bucket.labels import WRITE
-from impl.origin.bucket.remote import RemoteBucket
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.client.link import PROBE_EVERY_S
+from impl.origin.remote.bucket.labels import WRITE
+from impl.origin.remote.bucket.remote import RemoteBucket
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.client.link import PROBE_EVERY_S
 from tracegen.amberio.cluster.sim.environment import SimClock
 from tracegen.amberio.cluster.sim.origin import BucketFaults, SimBucket
 from tracegen.amberio.cluster.sim.transport import open_bucket

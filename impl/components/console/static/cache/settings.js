@@ -1,5 +1,5 @@
 // The dialogs that attach a bucket to an origin, and change that. Their controls are made from the server's
-// declaration of the options (impl/origin/options.py). The API leaves out settings that have their defaults.
+// declaration of the options (impl/origin/definition/options.py). The API leaves out settings that have their defaults.
 
 import { ask, choice, input } from "../dialogs.js";
 import { $, h } from "../dom.js";

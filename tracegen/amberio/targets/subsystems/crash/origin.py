@@ -12,12 +12,12 @@ from typing import Final
 
 from impl.base.environment import RealClock, RealRandom, make_directory_durably
 from impl.base.errors import AmberioError, NotAtOrigin, OriginChanged, OriginCorrupted, OriginUnavailable
-from impl.origin.bucket.interface import Fetched, OriginBucket
-from impl.origin.bucket.names import place
-from impl.origin.bucket.retries import OriginLimits
-from impl.origin.connector import Connector
-from impl.origin.definition import Location, Origin
-from impl.origin.environment import origin_environment
+from impl.origin.definition.origin import Location, Origin
+from impl.origin.remote.bucket.interface import Fetched, OriginBucket
+from impl.origin.remote.bucket.names import place
+from impl.origin.remote.bucket.retries import OriginLimits
+from impl.origin.remote.connector import Connector
+from impl.origin.remote.environment import origin_environment
 from tracegen.amberio.targets.subsystems.crash.witness import Acknowledged, Witness
 
 KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")

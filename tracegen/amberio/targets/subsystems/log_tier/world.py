@@ -17,7 +17,7 @@ from impl.components.logtier.log.interface import BLIND, LogWatermarks
 from impl.components.logtier.service import LogService
 from impl.components.logtier.settings import LogSettings, WalSettings
 from impl.components.logtier.tier import LogEnvironment, LogSizes
-from impl.origin.bucket.retries import OriginLimits
+from impl.origin.remote.bucket.retries import OriginLimits
 from impl.tracing.tracer import SharedTrace
 from tracegen.amberio.cluster.sim.environment import SimClock, SimRandom
 from tracegen.amberio.cluster.sim.memory_files import MemoryFiles

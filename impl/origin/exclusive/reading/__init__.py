@@ -1,0 +1,1 @@
+"""Reads and lists an exclusive origin through the registers, which overlay it."""

@@ -1,0 +1,1 @@
+"""Imports the buckets and versions that an origin holds, for a new or recovered site."""

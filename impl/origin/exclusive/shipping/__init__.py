@@ -1,0 +1,1 @@
+"""Takes writes for an exclusive origin, and ships them there in order."""
