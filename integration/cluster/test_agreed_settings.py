@@ -49,6 +49,9 @@ MAY_DIFFER = {
         s3.rules.targets[]: kind name accounts url path ca_file token region access_key_id secret_access_key
         s3.rules.targets[]: allow_http allow_unordered
     """,
+    "each node tests the default origin by itself, and stops only its own writes": """
+        archive: allow_unsafe
+    """,
     "the node's own route to a service, and its credentials there": """
         archive.s3: endpoint allow_http region addressing connect_s read_s
         archive.s3: sse sse_kms_key_id requester_pays

@@ -7,7 +7,7 @@ import pytest
 
 from impl.origin.remote.client.http import HttpTransport
 from impl.origin.remote.client.transport import HttpRequest, TransportError
-from integration.origin.listed_store import Store
+from integration.origin.lists.listed_store import Store
 
 pytestmark = pytest.mark.gate
 

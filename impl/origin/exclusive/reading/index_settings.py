@@ -9,6 +9,7 @@ indexed, so neither an upgrade nor a cluster without lookups ends a term, which 
 """
 
 import hashlib
+from functools import cached_property
 from typing import Final
 
 import msgspec
@@ -39,10 +40,14 @@ class IndexSettings:
         self._index = index
         self._reader = reader
         self._coordinator = coordinator
-        agreed = default and (default.id, default.lookups, default.mode, default.rules)
-        self._digest = hashlib.sha256(msgspec.json.encode(agreed)).hexdigest()[:32]
+        self._default = default
         self._is_indexed = default is not None and default.lookups != "none"
         self._is_confirmed = False
+
+    @cached_property
+    def _digest(self) -> str:
+        agreed = self._default and (self._default.id, self._default.lookups, self._default.mode, self._default.rules)
+        return hashlib.sha256(msgspec.json.encode(agreed)).hexdigest()[:32]
 
     async def confirm(self) -> None:
         """End the index's term if the settings have changed, and record them. Raises AmberioError if that fails.

@@ -74,7 +74,7 @@ class Overlay:
     def __init__(self, context: NodeContext, resolver: Resolver, lookup: Lookup, lister: Lister) -> None:
         self._settings = context.settings
         self._clock = context.clock
-        self._topology = context.topology
+        self._context = context
         self._trace = LookupTrace(context)
         self._resolver = resolver
         self._lookup = lookup
@@ -256,7 +256,7 @@ class Overlay:
         entries: Entries = {}
         ends: list[str] = []
         # A client that asks the nodes in turn is up to one page for each node ahead of this node's cursor.
-        passed_max = (PAGE_MAX + 1) * (1 + len(self._topology.others)) if is_read else math.inf
+        passed_max = (PAGE_MAX + 1) * (1 + len(self._context.topology.others)) if is_read else math.inf
         for tier in sources:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue

@@ -1,6 +1,6 @@
 """The lists of the simulated origin: those of S3, and the deviations that real stores have shown.
 
-integration/origin/test_real_lists.py runs against the real stores. Add each deviation that it finds to this module.
+integration/origin/lists/test_real_lists.py runs against the real stores. Add each deviation that it finds here.
 """
 
 from collections.abc import Callable, Iterator

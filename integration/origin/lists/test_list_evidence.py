@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.origin.snapshot_site import PREFIX, hold, page, play
+from integration.origin.lists.snapshot_site import PREFIX, hold, page, play
 from tracegen.amberio.cluster.scripting import expect, texts
 from tracegen.amberio.targets.incidents.site import IncidentSite
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from impl.base.errors import OriginUnavailable
 from impl.origin.remote.client import cursors
 from impl.origin.remote.client.listing import read_listing
-from integration.origin.listed_store import Store
+from integration.origin.lists.listed_store import Store
 
 pytestmark = pytest.mark.gate
 

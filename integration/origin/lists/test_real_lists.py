@@ -140,6 +140,15 @@ def test_an_object_that_the_store_hides_can_be_read_after_a_list(store: Any, nod
 
 
 @pytest.mark.parametrize("store", ["minio"], indirect=True)
+def test_a_ready_pin_has_a_written_object_that_the_store_hides(store: Any, nodes: Nodes) -> None:
+    bucket = attach(nodes, filled(store, ["p/a"]))
+    bucket.clients[0].put("p/a/b", b"hidden")
+    bucket.admin("POST cache/pin", prefix="p/")
+    wait_until(lambda: bucket.admin("GET cache")["pins"][0]["is_ready"])
+    assert bucket.admin("GET cache")["pins"][0]["objects"] == 2
+
+
+@pytest.mark.parametrize("store", ["minio"], indirect=True)
 def test_a_prefix_that_an_exclusive_origin_refuses_is_the_clients_error(store: Any, nodes: Nodes) -> None:
     bucket = attach(nodes, filled(store, ["a/1"]), "write_through")
     bucket.admin("POST cache/invalidate", prefix="")

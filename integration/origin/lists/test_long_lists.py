@@ -13,7 +13,7 @@ from impl.api.s3.listing import decode_token, encode_token
 from impl.origin.remote.client import cursors
 from impl.origin.shared import descriptions
 from impl.services.buckets import warming
-from integration.origin.snapshot_site import KEYS, TTL_S, hold, page, play
+from integration.origin.lists.snapshot_site import KEYS, TTL_S, hold, page, play
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.scripting import expect, texts
