@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from itertools import permutations
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote
@@ -127,6 +128,21 @@ def test_hidden_keys_are_listed_and_fetched_whichever_was_written_first(tmp_path
         expect("the list", await listed(site), left := sorted({*written, "old", "d/theirs"} - {"d/e"}))
         await site.operator.detach("edge")
         expect("the list after the detachment", await listed(site), left)
+
+    briefly(script, tmp_path)
+
+
+@pytest.mark.gate
+def test_each_hidden_key_has_its_note_when_it_is_acknowledged_in_any_order_of_writes(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        await attach(site, "hides_children", "write_through")
+        written: set[str] = set()
+        for number, ends in enumerate(permutations(("", "/x", "/y"))):
+            for end in ends:
+                await put(site, f"{number}{end}")
+                written.add(f"{number}{end}")
+                hidden = sorted(key.encode() for key in written if key.rpartition("/")[0] in written)
+                expect("the notes", notes(site), hidden)
 
     briefly(script, tmp_path)
 

@@ -74,9 +74,9 @@ def listed(objects: Mapping[str, Description], query: PageQuery) -> Page:
 
 
 class Replica(IndexReplica):
-    def __init__(self, file: Path, limit_bytes: int = GIB, step_keys: int = 256) -> None:
+    def __init__(self, file: Path, limit_bytes: int = GIB, step_keys: int = 256, ranges_max: int = 10_000) -> None:
         self.store = CacheStore(file, RealDisk(), limit_bytes, lambda: GIB, ADVANCED_DEFAULTS)
-        advanced = replace(ADVANCED_DEFAULTS, job_page_rows=step_keys)
+        advanced = replace(ADVANCED_DEFAULTS, job_page_rows=step_keys, cache_generations_max=ranges_max)
         super().__init__(self.store, IndexTrace(SharedTrace(), RealRandom()), RealClock(), RealRandom(), advanced)
 
     async def noted(self, seen: Observation) -> Publish:
@@ -107,10 +107,20 @@ class Cluster:
 
     def __init__(self, home: Path, rng: random.Random) -> None:
         self.rng = rng
-        self.replicas = [Replica(home / f"{step_keys}.db", step_keys=step_keys) for step_keys in (1, 3, 256)]
+        self._home = home
+        self.replicas = self._start()
         self.versions = {key: [ABSENT] for key in KEYS}
         self.shown = dict.fromkeys(KEYS, 0)
         self.in_flight: list[tuple[list[Publish], dict[str, int]]] = []
+
+    async def restart(self) -> None:
+        for each in self.replicas:
+            await each.store.close()
+        self.replicas = self._start()
+
+    def _start(self) -> list[Replica]:
+        shapes = (1, 10_000), (3, 4), (256, 8)
+        return [Replica(self._home / f"{step_keys}.db", GIB, step_keys, ranges_max) for step_keys, ranges_max in shapes]
 
     def objects(self) -> dict[str, Description]:
         return {key: versions[-1] for key, versions in self.versions.items()}
@@ -132,10 +142,11 @@ class Cluster:
             await self.replicas[reached].publish(calls[reached])
         self.shown |= {key: max(number, self.shown[key]) for key, number in numbers.items()}
 
-    async def check(self, query: PageQuery, key: str) -> bool:
+    async def check(self, query: PageQuery) -> bool:
         allowed = {each: self.versions[each][number:] for each, number in self.shown.items()}
-        states = [await each.state(key) for each in self.replicas]
-        assert all(state in allowed[key] for state in states if state and states.count(state) > 1)
+        for key in KEYS:
+            states = [await each.state(key) for each in self.replicas]
+            assert all(state in allowed[key] for state in states if state and states.count(state) > 1)
         if (page := await page_of(query, *self.replicas)) is None:
             return False
         for each, fact in product(KEYS, page.observation(query).facts):
@@ -146,16 +157,20 @@ class Cluster:
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("seed", range(3))
-def test_a_majority_shows_nothing_outdated_and_after_one_list_everything(tmp_path: Path, seed: int) -> None:
+@pytest.mark.parametrize(("seed", "restarts"), [(0, 0.0), (1, 0.02), (2, 0.15)])
+def test_a_majority_shows_nothing_outdated_and_after_one_list_everything(
+    tmp_path: Path, seed: int, restarts: float
+) -> None:
     async def run(cluster: Cluster, rng: random.Random) -> None:
         hits = 0
         for _ in range(400):
             await (cluster.publish() if len(cluster.in_flight) > rng.choice((0, 0, 3)) else cluster.ask())
+            if rng.random() < restarts:
+                await cluster.restart()
             if rng.random() < 0.05:
                 await rng.choice(cluster.replicas).drop(Drop(Key("", "origin", rng.choice(KEYS)), with_pages=True))
             for query in (rng.choice(QUERIES), PageQuery(rng.choice("ac"), "", 100, is_grouped=True)):
-                hits += await cluster.check(query, rng.choice(KEYS))
+                hits += await cluster.check(query)
         assert hits > 200
         for each in cluster.replicas[1:]:
             await each.learn(cluster.objects())

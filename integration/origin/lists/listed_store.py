@@ -2,7 +2,7 @@
 
 import asyncio
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import cycle
 from urllib.parse import urlencode
 
@@ -38,6 +38,18 @@ class Store:
         scope = Scope(self._origin, prefix, is_grouped)
         reach = Reach(max_age_s=self.max_age_s, passed_max=passed_max)
         return asyncio.run(self._cursors.page(self._send, scope, after, limit, reach))
+
+    def pages(self, name: str, limit: int) -> Iterator[list[str]]:
+        """Yield the pages of a list with bookmarks. Each is requested only when it is taken."""
+        after, bookmark = "", Bookmark()
+        while True:
+            reach = Reach(ListStart(name, ()), bookmark)
+            page = asyncio.run(self._cursors.page(self._send, Scope(self._origin, ""), after, limit, reach))
+            yield [*page.names]
+            if page.next_after is None:
+                return
+            assert page.bookmark
+            after, bookmark = page.next_after, page.bookmark
 
     def names_through(self, nodes: int, limit: int, prefix: str = "", is_grouped: bool = False) -> list[str]:
         """Return a whole list whose pages come from several nodes in turn, which share nothing but the bookmark."""

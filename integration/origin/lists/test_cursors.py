@@ -134,3 +134,19 @@ def test_a_list_shows_all_keys_from_before_its_first_page_beside_an_older_list(
             more, newer, *_ = store.page(newer, sizes[1])
             names |= more
     assert [*names, *store.names(newer, sizes[1])] == sorted(old + new)
+
+
+@settings(max_examples=100)
+@given(sizes=st.tuples(st.integers(1, 7), st.integers(1, 7)), turns=st.lists(st.booleans(), max_size=20))
+def test_a_bookmark_never_continues_an_older_listing(sizes: tuple[int, int], turns: list[bool]) -> None:
+    store = Store("lists_snapshots", old := "acegikmoqsuwy")
+    next(older := store.pages("older", sizes[0]))
+    for key in (new := "bdfhjlnprtvxz"):
+        store.put(key)
+    newer, names = store.pages("newer", sizes[1]), list[str]()
+    for is_turn_of_older in turns:
+        if is_turn_of_older:
+            next(older, None)
+        else:
+            names += next(newer, [])
+    assert [*names, *(name for page in newer for name in page)] == sorted(old + new)

@@ -5,15 +5,20 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import TypeVar
-from unittest.mock import patch
+from typing import Any, TypeVar
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
+from impl.base.errors import NotReady
 from impl.config import recovery
 from impl.origin.cache.index import terms
 from impl.origin.exclusive.eviction.rows import RowEvictor
+from impl.origin.exclusive.reading.index_settings import IndexSettings
+from impl.origin.exclusive.reading.known import KnownKeys
+from impl.origin.exclusive.reading.overlay import Overlay
 from impl.origin.exclusive.recovery import discovery
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.origin.s3 import location
@@ -145,6 +150,48 @@ def test_the_index_learns_of_writes_and_deletes_before_their_registers_are_forgo
         return await listed(site)
 
     assert play(tmp_path, script) == [*KEYS[1:], "new"]
+
+
+@pytest.mark.parametrize(("owner", "read"), [(KnownKeys, "page"), (Overlay, "_registers")])
+def test_a_register_may_be_forgotten_after_either_read_of_a_list(owner: type, read: str, tmp_path: Path) -> None:
+    original = getattr(owner, read)
+
+    async def read_and_pause(*arguments: object) -> object:
+        result = await original(*arguments)
+        await asyncio.sleep(FORGETTING_S)
+        return result
+
+    async def script(site: IncidentSite) -> list[str]:
+        await listed(site)
+        await site.client.must(204, "DELETE", "/photos/a")
+        site.client.timeout_s = 10 * FORGETTING_S
+        with patch.object(owner, read, read_and_pause):
+            keys = await listed(site)
+        assert not has_register(site, "photos/a")
+        return keys
+
+    assert play(tmp_path, script) == KEYS[1:]
+
+
+@pytest.mark.parametrize("failing", ["overrule", "run"])
+def test_changed_settings_end_the_term_whichever_step_fails_at_first(failing: str) -> None:
+    register, done = Mock(etag="of other settings"), list[str]()
+
+    async def step(name: str, *arguments: Any) -> None:
+        if name == failing and not failures:
+            failures.append(name)
+            raise NotReady("no quorum")
+        done.append(name)
+        register.etag = arguments[1].etag if name == "run" else register.etag
+
+    failures: list[str] = []
+    index = Mock(term=AsyncMock(), overrule=partial(step, "overrule"))
+    reader, coordinator = Mock(head=AsyncMock(return_value=register)), Mock(run=partial(step, "run"))
+    settings = IndexSettings(Mock(), None, index, reader, coordinator)
+    with pytest.raises(NotReady):
+        asyncio.run(settings.confirm())
+    asyncio.run(settings.confirm())
+    assert set(done) == {"overrule", "run"}
 
 
 def test_the_index_learns_of_a_delete_that_was_not_shipped(tmp_path: Path) -> None:
