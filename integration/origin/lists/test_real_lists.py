@@ -1,5 +1,6 @@
 """Whatever lists a real origin finds what a direct client finds by following the origin's tokens from the start."""
 
+import json
 import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
@@ -15,6 +16,7 @@ from integration.origin.real_stores import KEY_ID, SECRET, attach, filled, names
 from integration.support.attached import Attached, BucketClient, refusal
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.lost_site import RECOVERABLE, Successor
+from integration.support.names import unique_name
 
 pytestmark = pytest.mark.gate
 
@@ -146,6 +148,26 @@ def test_a_ready_pin_has_a_written_object_that_the_store_hides(store: Any, nodes
     bucket.admin("POST cache/pin", prefix="p/")
     wait_until(lambda: bucket.admin("GET cache")["pins"][0]["is_ready"])
     assert bucket.admin("GET cache")["pins"][0]["objects"] == 2
+
+
+@pytest.mark.parametrize("store", ["minio"], indirect=True)
+def test_an_object_is_denied_once_the_store_denies_it_although_lists_show_it(store: Any, nodes: Nodes) -> None:
+    def allow(*keys: str) -> None:
+        resources = [f"arn:aws:s3:::{origin.bucket}{path}" for path in ("", *(f"/site/{key}" for key in keys))]
+        statement = {"Effect": "Allow", "Principal": "*", "Action": ["s3:ListBucket", "s3:GetObject"]}
+        policy = {"Version": "2012-10-17", "Statement": [statement | {"Resource": resources}]}
+        origin.put_bucket_policy(Policy=json.dumps(policy))
+
+    origin = filled(store, ["open", "secret"])
+    allow("open", "secret")
+    bucket = Attached(nodes, unique_name("edge-"), origin)
+    place = {name: value for name, value in bucket.settings("site/").items() if "access_key" not in name}
+    bucket.admin("PUT origin", **place | {"credentials": "anonymous", "ttl_s": 0, "serves_stale": True})
+    client = bucket.clients[0]
+    assert client.get("secret") == b"secret"
+    allow("open")
+    assert names(client) == ["open", "secret"]
+    assert refusal(client.get, "secret") == (403, "AccessDenied")
 
 
 @pytest.mark.parametrize("store", ["minio"], indirect=True)

@@ -125,15 +125,15 @@ class _Response:
 
 
 class _ClosingAfterRefusal(aiohttp.ClientResponse):
-    """A response that closes its connection after a refused write.
+    """A response that closes its connection after a denial or a refused write.
 
-    MinIO closes such a connection without saying so, and the next write on it would be lost.
+    MinIO closes such a connection without saying so. The next request on it would be lost, and look like an outage.
     """
 
     async def start(self, connection: Connection) -> aiohttp.ClientResponse:
         protocol = connection.protocol
         await super().start(connection)
-        if protocol is not None and self.status >= 400 and self.method in ("PUT", "POST"):
+        if protocol is not None and (self.status == 403 or (self.status >= 400 and self.method in ("PUT", "POST"))):
             self.content.on_eof(protocol.close)
         return self
 
