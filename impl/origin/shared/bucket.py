@@ -82,7 +82,7 @@ class SharedBucket(msgspec.Struct, frozen=True):
         try:
             response = await unless_client_leaves((await self.origins.client(self.name, self.origin)).open(request))
         except NegativeResponse as refusal:
-            if refusal.reply.status in _ABOUT_OBJECT:
+            if refusal.reply.status in _ABOUT_OBJECT or reads.is_denial(refusal):
                 await self._refresh(request)
             raise
         refuse_ciphertext(self.origin, response)
@@ -142,15 +142,13 @@ class SharedBucket(msgspec.Struct, frozen=True):
     async def warm_page(self, query: PageQuery) -> Page:
         """List a page at the origin, from any listing that is no older than the caller's own list.
 
-        If the page loses a race, a new listing begins. Raises Overloaded if concurrent requests keep the page out of
-        the index.
+        If a race leaves a key of the page unknown, a new listing begins. Raises Overloaded if concurrent requests keep
+        the page out of the index.
         """
-        reaches = iter([Reach(max_age_s=self.origins.link(self.name).cursors.list_age_s())])
+        ages_s = iter([self.origins.link(self.name).cursors.list_age_s()])
 
         async def ask_origin() -> Page:
-            reach = next(reaches, Reach(max_age_s=0))
-            listed, _ = await self.descriptions.page(self._key(query.prefix), query, MaxAges(0, 0), reach)
-            return listed.page
+            return await self.descriptions.refresh_page(self._key(query.prefix), query, next(ages_s, 0))
 
         return await self.index.repairs.fill(partial(self.index.page, self.origin.id, query, ANY_AGE), ask_origin)
 
@@ -175,7 +173,8 @@ class SharedBucket(msgspec.Struct, frozen=True):
 
     async def prefetch(self, key: str, found: Found, start: int, stop: int) -> None:
         """Load the bytes [start, stop) of the object that `lookup` has found into the cache, without returning them."""
-        await self.pages.prefetch(body_of(self._key(key), found.description), start, stop)
+        async with self.descriptions.revoking(self._key(key)):
+            await self.pages.prefetch(body_of(self._key(key), found.description), start, stop)
 
     async def put(self, request: OriginRequest, size_bytes: int) -> OriginResponse:
         """Send a PutObject with a body of this size to the origin, and return the response. Raises as `write` does.

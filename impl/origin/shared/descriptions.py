@@ -114,7 +114,7 @@ class Descriptions:
         if call.is_awaited:
             await asyncio.shield(miss.result)
 
-    async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float, select: Select) -> Page:
+    async def refresh_page(self, prefix: Key, query: PageQuery, max_age_s: float, select: Select | None = None) -> Page:
         """List a page at the origin for the index, and return it. No client may see the result.
 
         A listing that is younger than `max_age_s` may be continued. `select` returns the part of the observation that

@@ -54,9 +54,9 @@ class Store:
     def names_through(self, nodes: int, limit: int, prefix: str = "", is_grouped: bool = False) -> list[str]:
         """Return a whole list whose pages come from several nodes in turn, which share nothing but the bookmark."""
         found, after, bookmark = list[str](), "", Bookmark()
-        scope, start = Scope(self._origin, prefix, is_grouped), ListStart("first", ())
+        scope = Scope(self._origin, prefix, is_grouped)
         for node in cycle([Cursors(RealClock()) for _ in range(nodes)]):
-            page = asyncio.run(node.page(self._send, scope, after, limit, Reach(start, bookmark)))
+            page = asyncio.run(node.page(self._send, scope, after, limit, Reach(ListStart(after, ()), bookmark)))
             found += page.names
             if page.next_after is None:
                 break

@@ -64,6 +64,14 @@ def test_a_list_with_bookmarks_costs_the_same_through_any_number_of_nodes(flaw: 
         assert store.names_through(nodes, 3) == keys and len(store.queries) == 40
 
 
+def test_each_node_reads_a_prefix_that_must_be_sorted_only_once() -> None:
+    store = Store("lists_a_tree", keys := [*(f"a-b/{number:03}" for number in range(59)), "a/1"])
+    assert store.names_through(1, 2) == keys
+    of_one_node = len(store.queries)
+    store.queries.clear()
+    assert store.names_through(3, 2) == keys and len(store.queries) == 3 * of_one_node
+
+
 @pytest.mark.parametrize("flaw", FLAWS)
 @pytest.mark.parametrize("length", [10, 1000])
 def test_the_cost_of_a_list_does_not_depend_on_the_characters_of_its_position(flaw: str, length: int) -> None:

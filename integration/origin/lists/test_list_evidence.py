@@ -37,6 +37,15 @@ def test_lists_keep_no_object_readable_that_the_origin_denies(tmp_path: Path) ->
     play(tmp_path, "shared", script, TTL_S)
 
 
+def test_a_denial_of_a_read_that_bypasses_the_cache_ends_its_hits_too(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> None:
+        expect("the first read", await statuses(site, "a"), [200])
+        site.origin.refused_keys |= {f"{PREFIX}a"}
+        expect("the reads", await statuses(site, "a?partNumber=1", "a"), [403, 403])
+
+    play(tmp_path, "shared", script, TTL_S)
+
+
 def test_a_gap_in_a_list_answers_a_read_only_in_an_outage_and_only_if_it_hides_nothing(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         await site.client.must(200, "GET", "/photos?list-type=2")

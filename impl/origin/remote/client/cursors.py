@@ -219,6 +219,8 @@ class Cursors:
                 self._forget(scope, cursor)
         now_ms, is_ordered = self._clock.now_ms(), scope.origin.lists_like_s3 or scope.origin.lists_in_order
         mark = Bookmark(reach.start, now_ms, now_ms, is_ordered=is_ordered)
+        if reach.bookmark and reach.bookmark.start:  # The list stays the same, so other nodes' cursors still fit it.
+            mark = msgspec.structs.replace(mark, start=reach.bookmark.start, began_ms=reach.bookmark.began_ms)
         return await self._walk(send, scope, self._at(scope, mark), after, limit, passed_max)
 
     def list_age_s(self) -> float:
@@ -261,6 +263,8 @@ class Cursors:
     def _page_of(self, scope: Scope, cursor: _Cursor, limit: int) -> ListedPage:
         names = cursor.up_to(cursor.complete_to)
         is_last = cursor.complete_to == END and len(names) <= limit
+        if scope.is_private and cursor.token is None:  # It has no token that could expire.
+            cursor = replace(cursor, read_s=self._clock.monotonic_s())
         if is_last and not scope.origin.lists_like_s3:
             self._forget(scope, cursor)  # A client that polls the end of a list must not get the same snapshot again.
         elif not scope.origin.lists_like_s3:
