@@ -140,6 +140,8 @@ class Cluster:
         calls, numbers = self.in_flight.pop(self.rng.randrange(len(self.in_flight)))
         for reached in self.rng.sample(range(3), self.rng.choice((2, 3))):
             await self.replicas[reached].publish(calls[reached])
+            for key, number in numbers.items():
+                assert await self.replicas[reached].state(key) in (None, *self.versions[key][number:])
         self.shown |= {key: max(number, self.shown[key]) for key, number in numbers.items()}
 
     async def check(self, query: PageQuery) -> bool:
