@@ -575,3 +575,17 @@ def test_a_clock_that_was_set_back_does_not_renew_the_entries_of_an_earlier_proc
 ) -> None:
     stored = cache.Note(1, "earlier", 0, monotonic_s=5000, wall_ms=1000)
     assert cache.age_s(stored, cache.Note(1, "later", 0, monotonic_s=uptime_s, wall_ms=2000)) == wanted_s
+
+
+@pytest.mark.parametrize("query", [query for query in QUERIES if not query.prefix], ids=str)
+def test_no_entry_stays_in_memory_once_a_page_has_contradicted_it(replica: Replica, query: PageQuery) -> None:
+    later = dict.fromkeys(KEYS[2::3], Description("new"))
+
+    async def run() -> None:
+        await replica.learn(dict.fromkeys(KEYS, Description("old")))
+        assert [await replica.state(key) for key in KEYS] == [Description("old")] * len(KEYS)
+        await replica.learn(later, query)
+        for key, fact in product(KEYS, listed(later, query).observation(query).facts):
+            assert key not in fact or await replica.state(key) == fact.at(key)
+
+    asyncio.run(run())
