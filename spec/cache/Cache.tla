@@ -252,9 +252,10 @@ MustSync(x, n) == Agreed(node[n].onDisk, request[x].response) # node[n].onDisk
 (* pending only if its disk has failed, and the earlier ones are then lost. *)
 Store(x, n, isSynced) ==
     /\ \E update \in node[n].pending :
-           LET new == CASE update.effect = "install" -> Installed(node[n].entries, request[x].response, request[x].notes[n])
-                        [] update.effect = "reconcile" -> Agreed(node[n].entries, request[x].response)
-                        [] update.effect = "spare" -> node[n].entries
+           LET old == node[n].entries
+               new == CASE update.effect = "install" -> Installed(old, request[x].response, request[x].notes[n])
+                        [] update.effect = "reconcile" -> Agreed(old, request[x].response)
+                        [] update.effect = "spare" -> old
            IN  /\ update.exchange = x
                /\ node' = [node EXCEPT ![n].entries = new, ![n].pending = {},
                                        ![n].onDisk = IF isSynced THEN new ELSE @ \cup new]
