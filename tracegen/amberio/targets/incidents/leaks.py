@@ -22,6 +22,8 @@ CACHES: Final = frozenset(
         "OriginLink.outcomes",
         "Ranges._sequences",
         "Sampler._samples",
+        "TransferLimit._best",
+        "TransferLimit._seen_alone",
         "Uses._recent",
         "Uses._replaced_at_s",
         "WrittenPages._part_bytes",
