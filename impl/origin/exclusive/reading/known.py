@@ -140,11 +140,12 @@ class KnownKeys:
         return found
 
     async def record_page(
-        self, tier: OriginTier, query: PageQuery, ask: ListOrigin, *, must_publish: bool = False
+        self, tier: OriginTier, query: PageQuery, ask: ListOrigin, ask_anew: ListOrigin, *, must_publish: bool = False
     ) -> OriginRange:
         """Return a page of a list at the origin, after publishing it (spec: Observe).
 
-        Errors of the index propagate only if `must_publish` is true.
+        If a race leaves keys unknown, the page is repaired with `ask_anew`. That must begin a new listing, because the
+        notes of this one stay overtaken. Errors of the index propagate only if `must_publish` is true.
         """
         keys = below(query.prefix)
         exchange = await (self._note(tier, keys) if must_publish else self._try_note(tier, keys))
@@ -152,7 +153,7 @@ class KnownKeys:
         publish = self._index.publish if must_publish else self._try_publish
         if exchange and await publish(*self._observed(exchange, query, page, found)):
             read_page = partial(self._index.page, tier.id, query, ANY_AGE)
-            self._index.repairs.start((tier.id, query), read_page, partial(self.refresh_page, tier, query, ask))
+            self._index.repairs.start((tier.id, query), read_page, partial(self.refresh_page, tier, query, ask_anew))
         return _range_of(tier, page)._replace(age_s=found.age_s)
 
     async def refresh_page(self, tier: OriginTier, query: PageQuery, ask: ListOrigin) -> Page:

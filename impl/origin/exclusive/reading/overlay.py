@@ -141,7 +141,7 @@ class Overlay:
         if (await tier.origin_bucket.sample(tier.key_of(prefix))).objects:
             return False
         query, ask = PageQuery(tier.relative_key(prefix), "", 1), partial(list_entries, tier)
-        return not (await self._lookup.known.record_page(tier, query, ask, must_publish=True)).entries
+        return not (await self._lookup.known.record_page(tier, query, ask, ask, must_publish=True)).entries
 
     async def _merged(self, list_range: Callable[[int, str | None], Awaitable[_Range]], query: ListQuery) -> Listing:
         """Fill a page from successive ranges. `list_range` takes a number of rows, and the path to begin after."""
@@ -265,7 +265,8 @@ class Overlay:
             options = ListOptions(ttl_s(tier) if query or current_read() else 0, lifetime_s / 3, passed_max)
             ask = partial(list_entries, tier, options=options)
             if query:
-                found = await self._lookup.known.record_page(tier, query, ask, must_publish=not is_read)
+                ask_anew = partial(list_entries, tier, options=options._replace(lifetime_s=0))
+                found = await self._lookup.known.record_page(tier, query, ask, ask_anew, must_publish=not is_read)
             else:
                 found = await ask(prefix, rows, after)
             entries |= await self._visible(tier, found)

@@ -96,7 +96,7 @@ class ListOptions(NamedTuple):
 
     Attributes:
         max_age_s: The age that such a listing may have had when the caller's own list began.
-        lifetime_s: The age at which such a listing is begun again in any case.
+        lifetime_s: The age at which such a listing is begun again in any case. With 0, no listing is continued.
         passed_max: As in `Reach`. It must be infinite if a decision rests on the absence of a key.
         start: As in `Reach`.
         is_grouped: Whether to send the delimiter `/`. The origin must not be a directory then.

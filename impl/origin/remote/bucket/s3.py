@@ -179,12 +179,14 @@ class S3Bucket:
     ) -> OriginPage:
         client = await self._client()
         max_age_s = min(options.max_age_s + client.link.cursors.list_age_s(), options.lifetime_s)
+        if client.origin.lists_like_s3 and options.lifetime_s:  # Its tokens refer to no snapshot.
+            max_age_s = math.inf
         page = await client.link.cursors.page(
             lambda query: retried(partial(self._list, query)),
             Scope(client.origin, prefix, options.is_grouped),
             after or "",
             limit,
-            Reach(options.start, None, math.inf if client.origin.lists_like_s3 else max_age_s, options.passed_max),
+            Reach(options.start, None, max_age_s, options.passed_max),
         )
         folder_of = PageQuery(prefix, "", limit, options.is_grouped).folder_of
         objects = _entries({name: each for name, each in page.names.items() if not folder_of(name)})
