@@ -98,7 +98,7 @@ class Attachments:
         """
         if name == ALL_BUCKETS:
             raise AttachmentConflict(
-                "the configuration's section `archive` defines the default origin; name a bucket with its own origin"
+                "the section `archive` defines the default origin; name a bucket with its own origin"
             )
         bucket = await self._buckets.get(name)
         if bucket.origin is None:
