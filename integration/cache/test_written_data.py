@@ -67,8 +67,8 @@ def used_bytes(bucket: Attached) -> int:
 def test_a_put_of_any_size_is_cached_once(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
     before = used_bytes(bucket := attached(nodes, moto))
     bucket.clients[0].put("k", BODY[:size_bytes])
+    assert used_bytes(bucket) - before < 1.5 * size_bytes, "measured first, because a read may leave a copy"
     assert fetched_bytes(bucket, moto, BODY[:size_bytes]) == 0
-    assert used_bytes(bucket) - before < 1.5 * size_bytes
 
 
 def test_an_upload_is_cached_as_the_parts_that_its_completion_names(nodes: Nodes, moto: Moto) -> None:
