@@ -109,6 +109,7 @@ nav:
           - Changelog: changelog.md
       - The harness:
           - Manifests: reference/manifests.md
+          - Reading logs: reference/logs.md
           - The verdict: reference/verdict.md
           - Runs: reference/runs.md
       - The server:

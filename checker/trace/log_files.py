@@ -13,8 +13,8 @@ from checker.errors import CannotCheck
 from checker.operations import HISTORY_FILE
 from checker.text import read_lines, require_shallow
 from checker.trace import otlp
+from checker.trace.log_section import Log
 from checker.trace.manifest import Manifest
-from checker.trace.mapping import Log
 
 SAMPLED_RECORDS: Final = 100
 _DATE: Final = r"[._-]\d{4}-?\d\d-?\d\d[\dTZ.:_-]*?"

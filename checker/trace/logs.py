@@ -22,8 +22,9 @@ from checker.tla.literals import INTEGER_MAX, from_text
 from checker.trace.clocks import Instant, read_clocks
 from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
 from checker.trace.log_files import first_records, log_files, records_of
+from checker.trace.log_section import Log
 from checker.trace.manifest import EventKind, Manifest
-from checker.trace.mapping import Log, lookup, matches
+from checker.trace.mapping import lookup, matches
 from checker.trace.selection import Selection
 
 ONLY_NODE: Final = "system"

@@ -22,8 +22,9 @@ from checker.errors import CannotCheck
 from checker.scope import Release, Scope, SpecScope
 from checker.text import TOML_CHARS_MAX, read_text, read_toml
 from checker.tla import tlc_config
-from checker.trace import otlp, spec_files
-from checker.trace.mapping import Conjuncts, Field, Log, MappedStep, Observed, Order, Selector, Spec, Transition, Where
+from checker.trace import spec_files
+from checker.trace.log_section import Log
+from checker.trace.mapping import Conjuncts, Field, MappedStep, Observed, Order, Selector, Spec, Transition, Where
 from checker.trace.slots import HashName
 
 DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node", "value"]
@@ -573,7 +574,7 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         enabled=file.enabled,
         libraries=(*libraries, *(path.parent / library for library in file.libraries)),
         tlc_jar=tlc_jar,
-        log=_log(file.log),
+        log=file.log and file.log.with_defaults(),
         order=file.order or _default_order(file.log),
         spec=file.spec,
         vary_fields=file.vary_fields,
@@ -670,12 +671,6 @@ def _home(key: str) -> str:
 def _ignored(file: _File) -> frozenset[str]:
     bounds = (file.start.event if file.start else None, file.stop)
     return frozenset((*file.ignored, *(event for event in bounds if event is not None)))
-
-
-def _log(log: Log | None) -> Log | None:
-    if log is None or log.format != "otlp":
-        return log
-    return msgspec.structs.replace(log, **{key: path for key, path in otlp.PATHS.items() if getattr(log, key) is None})
 
 
 def _default_order(log: Log | None) -> Order:
@@ -870,10 +865,7 @@ def _log_errors(manifest: Manifest) -> Iterator[str]:
         first, second = earlier.selector, later.selector
         if set(second.names) <= set(first.names) and first.where.items() <= second.where.items():
             yield f"event.{later.name}: event.{earlier.name} takes all its records; put it first, or correct `where`"
-    if log.cause and not log.id:
-        yield "log.cause: needs log.id, the field that causes refer to"
-    if not log.files.strip("./") or re.search(r"^/|[^/]\*\*|\*\*[^/]", log.files):
-        yield f'log.files is {log.files!r}; give a pattern relative to the run, such as "*.ndjson"'
+    yield from log.errors()
     if manifest.start or manifest.stop or manifest.durable:
         yield "log: start, stop and durable are for the checker's own trace format; remove them"
 

@@ -1,6 +1,6 @@
 """The sections of a manifest that map an existing log onto an existing spec, and the paths by which they name fields.
 
-checker/trace/logs.py applies `Log` and `Selector`, checker/trace/order.py `Order`, and checker/replay/driver.py `Spec`
+checker/trace/logs.py applies `Selector`, checker/trace/order.py `Order`, and checker/replay/driver.py `Spec`
 and `Transition`.
 """
 
@@ -45,27 +45,6 @@ class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 FLAG: Final = Field("bool", default=False)
 """A field that a trace has only if it is true. Its absence from a whole run is normal, and it needs no mapping."""
-
-
-class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A manifest's [log] section, which describes logs that are not in the checker's own trace format.
-
-    `files` is a glob pattern relative to the run, and `where` selects the records to use. `event`, `node`, `id` and
-    `cause` are dotted paths within a record. The value at `cause` is the id of another record, or a list of such ids.
-    If `node` is "", or an NDJSON log has none, all events belong to one node.
-
-    `tla` lists the paths of strings that are values written in TLA+, such as "<<1, {2}>>". In these paths, `*` stands
-    for any text, so that `writes.*.value` applies to every member of `writes`.
-    """
-
-    format: Literal["ndjson", "otlp"] = "ndjson"
-    files: str = "*.ndjson"
-    where: Where = {}
-    event: str | None = None
-    node: str | None = None
-    id: str | None = None
-    cause: str | None = None
-    tla: tuple[str, ...] = ()
 
 
 class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
