@@ -27,7 +27,7 @@ from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, earlier_parts, recognised_manifest, unstopped
-from checker.scope import Detail, Inputs, Scope, Unconstrained, listed
+from checker.scope import Detail, Inputs, Scope, Unconstrained, counted, listed
 from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
@@ -189,7 +189,10 @@ class _Verification:
             behaviours = self._behaviours(traces, manifest)
         if not self._is_from_harness:
             require_every_node(traces, manifest, self._run_file.nodes)
-            self.checks.append(Check(TRACE, reasons=list(unheard_nodes(traces, manifest))))
+            if manifest.has_unlogged_steps:  # they may be all that a node does
+                self._notes += unheard_nodes(traces, manifest)
+            else:
+                self.checks.append(Check(TRACE, reasons=list(unheard_nodes(traces, manifest))))
         with self._replay(manifest, traces, tool, jvms) as replay:
             self._start(replay, behaviours)
             with self._stage("history"):
@@ -265,8 +268,7 @@ class _Verification:
                 piece.advance(replayed.ends).write(options.checkpoint)
 
     def _behaviours(self, traces: Traces, manifest: Manifest) -> list["array[int]"]:
-        if manifest.order.by == "clock":
-            self._notes.append("events are ordered by clock where no cause orders them: skew can refuse a correct run")
+        self._notes += _notes_on_search(manifest, traces)
         behaviours, since_ms = behaviours_of(traces, manifest, self._options.order_seed), self._options.since_ms
         if since_ms is not None:
             behaviours = only_since(traces, behaviours, since_ms)
@@ -430,6 +432,16 @@ def _required_actions(manifest: Manifest) -> Iterator[str]:
 def _has_only_traces(directory: Path) -> bool:
     """Return whether no harness has recorded a run here. A recorded run that has lost its history gets no verdict."""
     return not any((directory / name).exists() for name in ("run.json", HISTORY_FILE))
+
+
+def _notes_on_search(manifest: Manifest, traces: Traces) -> Iterator[str]:
+    """Yield notes on the freedom that the manifest gives TLC, or that a clock may need."""
+    if traces.open_order:
+        yield "the times leave the order of some events open, and any order that fits is accepted"
+    if manifest.order.by == "clock" and not manifest.order.uncertainty and len(traces.nodes) > 1:
+        yield "the nodes' clocks are taken to be exact, so skew can refuse a correct run; see order.uncertainty"
+    if manifest.unlogged:
+        yield f"TLC may guess up to {counted(manifest.unlogged.bound, 'unlogged step')} before each event"
 
 
 def _notes_on_mapping(manifest: Manifest, found: Unconstrained) -> Iterator[str]:

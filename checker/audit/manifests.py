@@ -11,7 +11,8 @@ from checker.audit.guards import Guards
 from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.provenance.choice import current_manifest
-from checker.replay.actions_taken import actions_taken
+from checker.replay import search
+from checker.replay.actions_taken import actions_taken, guessed_actions
 from checker.replay.driver import IN_NEXT, Driver, driver_of
 from checker.replay.replay import Replay
 from checker.replay.unconstrained import logged_fields
@@ -101,6 +102,7 @@ class _Audit:
         self._guards_failure = ""
         self._kinds: set[str] = set()
         self._actions: list[dict[str, bool | None]] = []
+        self._guessed: list[str] = []
 
     def add(self, run: Path) -> None:
         """Audit the manifest on one more run. Raises CannotCheck unless the run is accepted."""
@@ -117,6 +119,7 @@ class _Audit:
             self.events += sum(map(len, behaviours))
             self._kinds.update(traces.kind_of(index) for each in behaviours for index in each)
             self._actions.append(actions_taken(replay))
+            self._guessed = guessed_actions(replay)
             self._watch_guards(replay)
             is_batched = not _has_constants_from_traces(self.driver)
             subject = RunSubject(replay, SAMPLING if is_batched else UNBATCHED_SAMPLING, is_batched=is_batched)
@@ -130,6 +133,7 @@ class _Audit:
         found.add("unseen", (kind for kind in self.manifest.kinds if kind not in self._kinds))
         for kind in sorted(self._kinds - {each.kind for each in self._engine.known if each.sort == "drop"}):
             found.undecided[f"event {kind}"] = "it occurs only late in long traces; add a shorter run"
+        found.add("guess", self._guessed)
         found.add_actions(self._actions)
         if self._guards_failure:
             found.undecided["guard"] = self._guards_failure
@@ -140,9 +144,10 @@ class _Audit:
     def _watch_guards(self, replay: Replay) -> None:
         """Replay a run without invariants and without the comparison with Next, which evaluate guards of their own."""
         texts = self._guards.watching(self.driver.source.texts)
-        config = tlc_config.without(self.driver.config, "INVARIANT", "PROPERTY")
-        config += f"CONSTANT {IN_NEXT} = TRUE\n" if self.manifest.spec else ""
-        driver = replace(self.driver, module=texts[self.manifest.trace_module], config=config)
+        config = tlc_config.without(replay.driver.config, "INVARIANT", "PROPERTY") + "\n"
+        config += f"CONSTANT {IN_NEXT} <- AnyStep__\n" if self.manifest.spec else ""
+        config += search.WITHOUT_PROMISES if replay.driver.is_search else ""
+        driver = replace(replay.driver, module=texts[self.manifest.trace_module], config=config)
         with tempfile.TemporaryDirectory(prefix="audit-") as scratch:
             folder = write_modules(texts, Path(scratch))
             manifest = replace(self.manifest, modules=folder, libraries=self.manifest.search_path)
@@ -151,6 +156,6 @@ class _Audit:
             ) as watched:
                 packer, behaviours = watched.packer, map(replay.behaviour, range(len(replay.traces.keys)))
                 packed = [packer.pack(key, own, packer.records(own)) for key, own in enumerate(behaviours) if own]
-                outcome, _ = watched.run_beside(packed, "TraceGuards", "", "")
+                outcome, _ = watched.run_beside(packed, "TraceGuards", "AnyStep__(e__) == TRUE", "")
         self._guards.record(outcome.printed)
         self._guards_failure = self._guards_failure or outcome.error or ""

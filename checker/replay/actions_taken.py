@@ -3,22 +3,28 @@
 Usually the kind of an event decides its action, so the syntax tree and the counts of events are enough. If an event
 leaves a choice, TLC replays the traces once more, and notes the actions along one accepted behaviour of each. That
 replay is separate, so that its failure cannot change a verdict.
+
+A guess is not evidence. Guessed steps never count, and in a search an action counts only if no behaviour fits without
+it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, cast
 
 from checker.errors import CannotCheck
+from checker.replay import search
 from checker.replay.coverage import ALL
+from checker.replay.driver import UNLOGGED
 from checker.replay.obligations import EVENT
 from checker.replay.replay import Replay
 from checker.tla import expression as ex
 from checker.tla import temporal, tlc_config
 from checker.tla.actions import Disjunct, calling, expanded_to, named_actions
-from checker.tla.expression import Expression, Kind, canonical
+from checker.tla.expression import Bound, Expression, Kind, canonical
 from checker.tla.marks import Mark
 from checker.tla.tla_source import Source
 from checker.tla.tla_value import Set, parse
+from checker.trace.pack import PackedTrace
 
 EVENTS_MAX: Final = 20_000
 """The number of events that are replayed again. An action that only later events may have taken stays unknown."""
@@ -29,6 +35,13 @@ Init__ == {init} /\ taken__ = {{}}
 Next__ == {step} /\ taken__' = taken__ \cup {taken}
 View__ == {view}
 Report__ == cursor <= Len(Traces[trace]) \/ {report}"""
+_AVOIDED, _SEARCHED = Mark("avoided"), Mark("searched")
+_AVOIDING: Final = rf"""VARIABLE avoided__
+Init__ == avoided__ \in {{{{{{numbers}}}}}} /\ TraceSearchInit
+Next__ ==
+    /\ cursor = 0 => {_SEARCHED.print("avoided__", "trace")}
+    /\ TraceSearch /\ UNCHANGED avoided__ /\ ({{avoids}}) = TRUE
+Report__ == cursor <= Len(Traces[trace]) \/ {_AVOIDED.print("avoided__", "trace")}"""
 
 
 class _Calls(NamedTuple):
@@ -53,7 +66,8 @@ def actions_taken(replay: Replay, *, may_replay: bool = True) -> dict[str, bool 
         return dict(occurs)
     names = frozenset(each.name for each in actions)
     source = source.without(tlc_config.assignments(config))
-    step = expanded_to(source, own.next, names | {"Kind"})
+    is_search = replay.driver.is_search
+    step = expanded_to(source, _replaying(source) if is_search else own.next, names | {"Kind"})
     certain, possible, has_unnamed_steps = set[str](), set[str](), False
     for kind in (kind for kind in manifest.kinds.values() if occurs[kind.name]):
         formula = expanded_to(source, source.named(kind.replay, ex.bound_name(EVENT)), names) if manifest.spec else step
@@ -68,9 +82,30 @@ def actions_taken(replay: Replay, *, may_replay: bool = True) -> dict[str, bool 
     is_derived = replay.driver.checks.covers_specification and bool(manifest.spec or manifest.refines)
     if has_unnamed_steps and evaluates_next:
         tests = _with_changes(replay, tests, (each for each in actions if each.name not in certain))
-    found = dict.fromkeys(certain, True) | (_noted(replay, own, tests) if may_replay else dict.fromkeys(tests))
+    noted = _forced(replay, own, tests) if is_search and may_replay else None
+    found = dict.fromkeys(certain, True) | (
+        noted or (_noted(replay, own, tests) if may_replay else dict.fromkeys(tests))
+    )
     is_complete = not has_unnamed_steps or evaluates_next or is_derived
     return {each.name: found.get(each.name, False) if is_complete else found.get(each.name) or None for each in actions}
+
+
+def guessed_actions(replay: Replay) -> list[str]:
+    """Return the actions of the spec that TLC may take without an event, by [unlogged] or by a step that repeats.
+
+    A guessed formula that calls no action of the spec is named by its place in the manifest.
+    """
+    manifest, source, names = replay.manifest, replay.driver.source, frozenset(action_names(replay))
+    formulas: dict[str, Expression] = {}
+    if manifest.unlogged:
+        body = source.definitions[UNLOGGED].body
+        formulas |= {f"unlogged.actions.{at}": each for at, each in enumerate(body.operands or [body], 1)}
+    for kind in manifest.kinds.values():
+        if any(step.repeat for step in kind.transition.steps):
+            steps = zip(kind.transition.steps, source.definitions[kind.replay].conjuncts[-1].operands, strict=True)
+            formulas |= {f"{kind.name}.steps.{at}": each for at, (step, each) in enumerate(steps, 1) if step.repeat}
+    called = {place: names & {each.operator for each in source.behind(formula)} for place, formula in formulas.items()}
+    return sorted({name for place, own in called.items() for name in own or [place]})
 
 
 def only_stutters(replay: Replay, taken: Mapping[str, bool | None]) -> bool:
@@ -95,6 +130,12 @@ def action_names(replay: Replay) -> set[str]:
 
 def _changes(replay: Replay) -> Expression:
     return ex.built_in(ex.NOT, ex.built_in(ex.UNCHANGED, replay.driver.source.named("TraceVariables")))
+
+
+def _replaying(source: Source) -> Expression:
+    """Return the formula that a step of the search replays its event."""
+    event = ex.built_in("$SetEnumerate", source.named("TraceEvent", source.named("TraceStepEvent")))
+    return ex.built_in(ex.EXISTS, source.named("TraceReplay", ex.bound_name(EVENT)), bounds=[Bound((EVENT,), event)])
 
 
 def _relations(replay: Replay) -> Iterator[Expression]:
@@ -156,8 +197,7 @@ def _noted(replay: Replay, own: temporal.Specification, tests: Mapping[str, Expr
     if not tests:
         return {}
     packed = list(replay.first_segments(EVENTS_MAX))
-    config = tlc_config.without(replay.driver.config, "SPECIFICATION", "INIT", "NEXT", "VIEW", "INVARIANT", "PROPERTY")
-    config += "\nINIT Init__ NEXT Next__ VIEW View__ CONSTRAINT Report__"
+    config = f"{_constraints(replay)}INIT Init__ NEXT Next__ VIEW View__ CONSTRAINT Report__"
     try:
         definitions = _noting(replay, own, list(tests.values()))
         outcome, _ = replay.run_beside(packed, "TraceActions", definitions, config, TIMEOUT_S, extends_config=False)
@@ -165,8 +205,34 @@ def _noted(replay: Replay, own: temporal.Specification, tests: Mapping[str, Expr
         return dict.fromkeys(tests)
     ends = dict(_TAKEN.found_in(outcome.printed))
     numbers = {number for text in ends.values() for number in cast(Set, parse(text)).members}
-    is_complete = len(ends) == len(packed) and sum(len(each.rows) for each in packed) < EVENTS_MAX
+    is_complete = len(ends) == len(packed) and _is_whole(packed)
     return {name: number in numbers or (False if is_complete else None) for number, name in enumerate(tests)}
+
+
+def _forced(replay: Replay, own: temporal.Specification, tests: Mapping[str, Expression]) -> dict[str, bool | None]:
+    """Return whether each test holds for a logged step of every behaviour that fits the traces, or None if unknown."""
+    source = replay.driver.source
+    tests = {name: ex.all_of([source.named("TraceIsLogged"), each]) for name, each in tests.items()}
+    found = _noted(replay, own, tests)
+    if not (taken := [name for name in tests if found[name]]):
+        return found
+    packed = list(replay.first_segments(EVENTS_MAX))
+    avoids = (f"(avoided__ = {at} => ~{source.printer.operand(tests[name])})" for at, name in enumerate(taken))
+    definitions = _AVOIDING.format(numbers=", ".join(map(str, range(len(taken)))), avoids="\n        /\\ ".join(avoids))
+    config = f"{_constraints(replay)}INIT Init__ NEXT Next__ CONSTRAINT Report__"
+    outcome, _ = replay.run_beside(packed, "TraceAvoiding", definitions, config, TIMEOUT_S, extends_config=False)
+    searched, avoided = (set(mark.found_in(outcome.printed)) for mark in (_SEARCHED, _AVOIDED))
+    forced = {number for number, _ in searched - avoided}
+    is_complete = outcome.finished and _is_whole(packed)
+    return found | {name: at in forced or (False if is_complete else None) for at, name in enumerate(taken)}
+
+
+def _constraints(replay: Replay) -> str:
+    return replay.driver.constants + (search.PRUNING if replay.driver.is_search else "")
+
+
+def _is_whole(packed: Sequence[PackedTrace]) -> bool:
+    return sum(len(each.rows) for each in packed) < EVENTS_MAX
 
 
 def _noting(replay: Replay, own: temporal.Specification, tests: Sequence[Expression]) -> str:

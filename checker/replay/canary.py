@@ -1,5 +1,6 @@
 """Makes the canary: a prefix of a real trace with one field corrupted. If TLC accepts it, the run gets no verdict."""
 
+from array import array
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -28,7 +29,10 @@ def corrupted(packer: Packer, packed: Sequence[PackedTrace]) -> tuple[int, Packe
                 row[column] = len(packer.traces.nodes) + 1  # trace_data.UNKNOWN; any real one might be allowed
             else:
                 row[column] = packer.ordinals.another(fields[canary.field], row[column])
-            return number, replace(trace, indices=trace.indices[: place + 1], rows=[*trace.rows[:place], row])
+            kept = packer.prefix(trace.indices, place + 1)
+            rows = [row if each == place else trace.rows[each] for each in kept]
+            indices = array("l", map(trace.indices.__getitem__, kept))
+            return number, replace(trace, indices=indices, rows=rows, optional=len(kept) - place - 1)
     return None
 
 
@@ -39,7 +43,7 @@ def _earliest(packer: Packer, packed: Sequence[PackedTrace], canary: Canary, col
     absent = packer.ordinals.tables[source.domain][UNSET] if source and source.optional else None
     best: tuple[int, int] | None = None
     for number, trace in enumerate(packed):
-        for place in range(trace.initial, len(trace.rows) if best is None else min(best[0], len(trace.rows))):
+        for place in range(trace.initial, trace.required if best is None else min(best[0], trace.required)):
             if trace.rows[place][0] == kind and trace.rows[place][column] != absent:
                 best = place, number
                 break

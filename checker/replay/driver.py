@@ -14,7 +14,7 @@ from textwrap import dedent
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.replay import obligations
+from checker.replay import obligations, search
 from checker.replay.trace_data import declarations
 from checker.scope import SpecScope
 from checker.tla import expression as ex
@@ -31,52 +31,34 @@ STEP: Final = "traceStep"
 
 Its value is <<number of the last step taken, number of times that it was taken>>, or <<0, 0>> between events.
 """
-CURSOR_VARIABLES: Final = frozenset(("trace", "cursor", STEP))
+CURSOR_VARIABLES: Final = frozenset(("trace", "cursor", STEP, *search.VARIABLES))
 IN_NEXT: Final = "TraceIsStepOfNext"
-"""The name of the generated TLA+ operator that checks a replayed step against the spec's `[Next]_vars`.
+"""The name of the generated TLA+ operator that checks a step for an event against the spec's `[Next]_vars`.
 
 The operator is evaluated as a Boolean, so TLC stops at the first disjunct that allows the step. If
 `spec.check_next` is false, it has only the side conditions under which the events' actions imply Next.
 """
+UNLOGGED: Final = "TraceUnlogged"
 _FORMULA: Final = "TraceFormula"
 
 _START: Final = r"""
-TraceEvent(traceAt) == TraceFields(Traces[trace][traceAt])
+TraceEvent(traceK) == TraceFields(Traces[trace][traceK])
 TraceStart == TraceStarts[trace]
 """
 _BEHAVIOUR: Final = r"""
+TraceFirst == \E e \in {{TraceEvent(IF TraceInitial[trace] = 0 THEN 1 ELSE TraceInitial[trace])}} : TraceFirstState(e)
 TraceInit ==
     /\ trace \in 1..Len(Traces)
     /\ cursor = 1
-    /\ traceStep = <<0, 0>>
-    /\ \E e \in {TraceEvent(IF TraceInitial[trace] = 0 THEN 1 ELSE TraceInitial[trace])} : TraceFirstState(e)
+    /\ traceStep = <<0, 0>>{unused}
+    /\ TraceFirst
 
 TraceNext ==
     /\ cursor <= Len(Traces[trace])
     /\ IF cursor <= TraceInitial[trace] THEN UNCHANGED <<TraceVariables, traceStep>>
-       ELSE \E e \in {TraceEvent(cursor)} : TraceReplay(e)
-    /\ TraceIsStepOfNext = TRUE
-    /\ cursor' = IF traceStep' = <<0, 0>> THEN cursor + 1 ELSE cursor
-    /\ UNCHANGED trace
-"""
-# A register of TLC holds the number of the trace that has just reached its end, whose remaining states then get no
-# successors. The register is set only after the last state has been checked: to report a violation, TLC must be able to
-# take the trace's steps again. Its number is above those that checker/replay/probe.py uses.
-#
-# A step that changes nothing is generated first, so that it is explored last. Otherwise the search might take each
-# "received a message" for a duplicate, and find out only at the end of the trace that the others never arrived. The
-# states are compared as text, because TLC cannot compare a variable whose type changes. Records without a name keep the
-# order of their action, because they list what has changed, so that an unlisted change is the less likely choice.
-_UNTIL_ACCEPTED: Final = r"""
-ASSUME TLCSet(9999, 0)
-TraceStutters ==
-    /\ cursor > TraceInitial[trace]
-    /\ Kind(Traces[trace][cursor]) \notin TraceNameless
-    /\ \E e \in {TraceEvent(cursor)} : TraceReplay(e)
-    /\ ToString(TraceVariables') = ToString(TraceVariables)
-TraceSearch ==
-    IF cursor > Len(Traces[trace]) THEN TLCSet(9999, trace) /\ FALSE
-    ELSE TLCGet(9999) # trace /\ ((TraceStutters /\ TraceNext) \/ TraceNext)
+       ELSE \E e \in {{TraceEvent(cursor)}} : TraceReplay(e) /\ TraceIsStepOfNext(e) = TRUE
+    /\ cursor' = cursor + 1
+    /\ UNCHANGED <<{unchanged}>>
 """
 
 
@@ -89,12 +71,26 @@ class Driver:
         config: The text of its TLC configuration.
         source: The parsed definitions that are visible in the module.
         checks: The summary of what a replay with this module does and does not check.
+        promises: The invariants and properties, in the form in which a search evaluates them.
+        is_search: Whether the configuration searches for a behaviour, instead of following the only one.
     """
 
     module: str
     config: str
     source: Source
     checks: SpecScope
+    promises: Sequence[obligations.Promise] = ()
+    is_search: bool = False
+
+    @property
+    def constants(self) -> str:
+        """The part of the configuration that gives constants their values."""
+        keywords = ("SPECIFICATION", "INIT", "NEXT", "VIEW", "INVARIANT", "PROPERTY")
+        return tlc_config.without(self.config, *keywords, *(["CONSTRAINT"] if self.is_search else [])) + "\n"
+
+    def searching(self) -> "Driver":
+        """Return the driver that searches for a behaviour. The manifest's `may_search` must be true."""
+        return self if self.is_search else replace(self, config=self.constants + search.CONFIG, is_search=True)
 
     @property
     def variables(self) -> list[str]:
@@ -156,22 +152,26 @@ def driver_of(manifest: Manifest) -> Driver:
         _dispatch(manifest.kinds.values()),
         _first_state(manifest.kinds.values(), due.init),
     ]
-    nameless = ", ".join(f"K_{name}" for name, kind in manifest.kinds.items() if "" in kind.selector.names)
+    if manifest.may_search:
+        mapped += _guesses(manifest, due)
+    unused = search.VARIABLES if manifest.may_search else ()
     lines = [
-        _head(spec, source.variables),
+        _head(spec, source.variables, unused),
         with_model_values("\n".join(mapped), spec.model_values),
-        f"{IN_NEXT} == {_in_next(manifest, due)}",
+        f"{IN_NEXT}(e) == {_in_next(manifest, due)}",
         *(f"{name} ==\n    {hanging(conjunction(parts), 4)}" for name, parts in due.properties.items() if parts),
-        _BEHAVIOUR,
-        f"TraceNameless == {{{nameless}}}{_UNTIL_ACCEPTED}" if manifest.is_depth_first else "",
-        "====\n",
+        _BEHAVIOUR.format(
+            unused="".join(f" /\\ {name} = 0" for name in unused), unchanged=", ".join(["trace", *unused])
+        ),
     ]
-    module = "\n".join(lines)
-    step = "TraceSearch" if manifest.is_depth_first else "TraceNext"
-    config = f"INIT TraceInit\nNEXT {step}\n{values}{assignments}"
+    if manifest.may_search:
+        lines += (f"TraceIsGuessOfNext == {f'{IN_NEXT}(0)' if due.next else 'TRUE'}", search.definitions(due.promises))
+    module = "\n".join([*lines, "====\n"])
+    config = f"INIT TraceInit\nNEXT TraceNext\n{values}{assignments}"
     config += "".join(f"INVARIANT {name}\n" for name in due.invariants)
     config += "".join(f"PROPERTY {name}\n" for name in due.properties)
-    return Driver(module, config, _parse(manifest, texts | {GENERATED_MODULE: module}), due.checks)
+    driver = Driver(module, config, _parse(manifest, texts | {GENERATED_MODULE: module}), due.checks, due.promises)
+    return driver.searching() if manifest.leaves_choices else driver
 
 
 def source_of(manifest: Manifest) -> Source:
@@ -220,10 +220,11 @@ def conjunction(formulas: Iterable[str]) -> str:
     return "\n".join(f"/\\ {hanging(formula, 3)}" for formula in formulas)
 
 
-def _head(spec: Spec, variables: Sequence[str]) -> str:
+def _head(spec: Spec, variables: Sequence[str], own: Sequence[str] = ()) -> str:
     """Return the header, declarations and first definitions of a generated trace module."""
     return (
-        f"---- MODULE {GENERATED_MODULE} ----\nEXTENDS {spec.module}, TraceData\nVARIABLES trace, cursor, {STEP}\n"
+        f"---- MODULE {GENERATED_MODULE} ----\nEXTENDS {spec.module}, TraceData\n"
+        f"VARIABLES {', '.join(['trace', 'cursor', STEP, *own])}\n"
         f"TraceVariables == <<{', '.join(variables)}>>\n{_START}"
     )
 
@@ -246,6 +247,8 @@ def _spec_source(manifest: Manifest, spec: Spec, texts: dict[str, str]) -> tuple
         )
     kinds = {} if spec.check_next else manifest.kinds
     steps = {name: [conjunction(listed(each.action)) for each in kind.transition.steps] for name, kind in kinds.items()}
+    if manifest.unlogged and not spec.check_next:
+        steps[obligations.UNLOGGED] = list(manifest.unlogged.actions)
     whole = [] if spec.specification.isidentifier() else [spec.specification]
     source, trees = _parse_formulas(manifest, spec, texts, chain(whole, listed(spec.init), *steps.values()))
     if missing := [name for name in source.constants if name not in spec.constants]:
@@ -285,10 +288,25 @@ def _in_next(manifest: Manifest, due: obligations.Obligations) -> str:
         return f"IF UNCHANGED {due.subscript or 'TraceVariables'} THEN TRUE ELSE\n    {due.next}"
     cases = ""
     for (kind, number), condition in due.conditions.items():
-        taken = number % len(manifest.kinds[kind].transition.steps)  # the last step resets the counter
-        cases += f"\n    IF traceKind = K_{kind} /\\ {STEP}'[1] = {taken} THEN\n        {condition}\n    ELSE"
-    event = "\\E e \\in {TraceEvent(cursor)}, traceKind \\in {Kind(Traces[trace][cursor])}"
-    return f"cursor > TraceInitial[trace] => {event} :{cases} TRUE" if cases else "TRUE"
+        if kind != obligations.UNLOGGED:
+            taken = number % len(manifest.kinds[kind].transition.steps)  # the last step resets the counter
+            cases += f'\n    IF e.event = "{kind}" /\\ {STEP}\'[1] = {taken} THEN\n        {condition}\n    ELSE'
+    return f"{cases} TRUE"
+
+
+def _guesses(manifest: Manifest, due: obligations.Obligations) -> Iterator[str]:
+    """Yield the TLA+ definitions that tell the search what it may guess."""
+    yield f"{UNLOGGED}(e) =="
+    for number, action in enumerate(manifest.unlogged.actions if manifest.unlogged else ["FALSE"], 1):
+        condition = due.conditions.get((obligations.UNLOGGED, number))
+        yield f"    \\/ {hanging(conjunction([action, *([f'({condition}) = TRUE'] if condition else [])]), 7)}"
+    yield f"TraceBound == {manifest.unlogged.bound if manifest.unlogged else 0}"
+    # Records without a name list what has changed, so a step that changes nothing else is their likeliest.
+    named = (f'"{name}"' for name, kind in manifest.kinds.items() if "" not in kind.selector.names)
+    yield f"TraceChoices == {{{', '.join(named) if manifest.branching else ''}}}"
+    steps = ((name, *each) for name, kind in manifest.kinds.items() for each in enumerate(kind.transition.steps, 1))
+    repeats = ", ".join(f'<<"{name}", {number}>>' for name, number, step in steps if step.repeat)
+    yield f"TraceRepeats == {{{repeats}}}"
 
 
 def _quote(module: str, error: str) -> str:
@@ -298,7 +316,7 @@ def _quote(module: str, error: str) -> str:
     lines = module.splitlines()
     if not named or int(named[-1]) > len(lines):
         return ""
-    evaluates_next = f"{IN_NEXT} == IF UNCHANGED" in module
+    evaluates_next = f"{IN_NEXT}(e) == IF UNCHANGED" in module
     if evaluates_next and any(IN_NEXT in line for number, line in enumerate(lines, 1) if str(number) in named[-3:]):
         return "\nThe error is in the spec's Next. Bound its sets in spec.constants, or set spec.check_next = false."
     return f"\n{GENERATED_MODULE} is made from the manifest; line {named[-1]} is: {lines[int(named[-1]) - 1].strip()}"

@@ -14,6 +14,7 @@ from msgspec import UNSET
 from checker.replay.evaluate import Evaluated, Explanation, first_false
 from checker.replay.probe import probe
 from checker.replay.replay import Replay
+from checker.scope import counted
 from checker.tla.tla_source import Source
 from checker.trace.causes import BrokenRule
 from checker.trace.load import Event, spelled
@@ -119,6 +120,7 @@ def _refusal(replay: Replay, found: RefusedKey, evaluated: Evaluated, with_conte
         *titled("the state before it", [f"{name}: {text}" for name, text in evaluated.state.items()]),
         *titled(f"what {event.node} could have done instead", evaluated.enabled),
         *titled("what led there, newest first", [_one_line(replay, earlier) for earlier in led_there]),
+        *(_search_lines(replay, found.key, position or 0) if replay.driver.is_search and not broken else ()),
         *([f"  {evaluated.note}"] if evaluated.note else []),
     ]
     refused = RefusedEvent(
@@ -137,6 +139,19 @@ def _refusal(replay: Replay, found: RefusedKey, evaluated: Evaluated, with_conte
         unchecked_events=found.unchecked_events,
     )
     return Anomaly(broken.rule if broken is not None else NOT_A_STEP, "\n".join(lines), key=event.key, event=refused)
+
+
+def _search_lines(replay: Replay, key: int, position: int) -> Iterator[str]:
+    """Yield lines that say what the search has tried at the furthest event that it has reached."""
+    traces, behaviour, unlogged = replay.traces, replay.behaviour(key), replay.manifest.unlogged
+    if traces.open_order:
+        places = traces.open_order.open_after(behaviour, position + 1)
+        lines = [_one_line(replay, traces.event(behaviour[place])) for place in places[:CAUSES_MAX]]
+        lines += [f"and {len(places) - CAUSES_MAX:,} more"] if places[CAUSES_MAX:] else []
+        yield from titled("the events that were still open, and were also tried first", lines)
+    yield "  this is the furthest point that the search reached, so the cause may be an earlier event"
+    if unlogged:
+        yield f"  at most {counted(unlogged.bound, 'unlogged step')} before each event were tried; see unlogged.bound"
 
 
 def _context(replay: Replay, key: int, position: int) -> Iterator[ShownEvent]:

@@ -62,7 +62,8 @@ def without_progress(replay: Replay, taken: Mapping[str, bool | None]) -> Iterat
     manifest = replay.manifest
     if manifest.spec is None:  # a hand-written trace module must refuse a canary instead
         return
-    if not replay.traces.of_kinds([name for name, kind in manifest.kinds.items() if kind.transition.steps]):
+    stepping = [name for name, kind in manifest.kinds.items() if kind.transition.steps]
+    if not (manifest.unlogged or replay.traces.of_kinds(stepping)):
         yield f"no event is a step of {manifest.name}: none has an `action` or `steps` in the manifest"
     elif only_stutters(replay, taken or actions_taken(replay, may_replay=False)):
         yield (

@@ -3,7 +3,7 @@
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from checker.errors import CannotCheck
 from checker.scope import Detail, SpecScope
@@ -28,6 +28,17 @@ _NOT_FAIRNESS: Final = "liveness other than WF or SF"
 _SPECIFICATION: Final = "the specification"
 EVENT: Final = "e#event"
 """The bound name that stands for the event `e` in the trees of a manifest's formulas."""
+UNLOGGED: Final = ""
+"""The name that stands for a kind of event where the steps are those of [unlogged]."""
+
+
+class Promise(NamedTuple):
+    """An invariant or a conjunct of a property, as a formula about the first state, each state or each step."""
+
+    rule: str
+    name: str
+    kind: temporal.Kind
+    formula: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +65,7 @@ class Obligations:
         subscript: The `vars` of `[Next]_vars`, or None for all variables.
         invariants: The names of the state predicates that must hold in every state.
         properties: The conjuncts of each PROPERTY by name. The list is empty if the spec already defines the property.
+        promises: The invariants and properties once more, in the form in which a search evaluates them.
         checks: The summary for the verdict of what is and is not checked.
     """
 
@@ -63,6 +75,7 @@ class Obligations:
     subscript: str | None
     invariants: tuple[str, ...]
     properties: dict[str, list[str]]
+    promises: tuple[Promise, ...]
     checks: SpecScope
 
 
@@ -97,6 +110,7 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
     else:
         not_checked["Next"] = "spec.check_next is false"
     properties: dict[str, list[str]] = {}
+    promised = [(_SPECIFICATION, part) for part in whole.other]
     copied = [*(() if spec.init else init), *filter(None, [whole.next]), *(conditions or {}).values()]
     copied += (part.formula for part in whole.other if part.is_safety)
     if safety := [part for part in whole.other if part.is_safety]:
@@ -116,11 +130,11 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
         parts = _in_every_state(source, written, init)
         if parts != written and source.levels[name] <= ex.Level.STATE:
             invariants.append(name)
-        elif parts == written and temporal.is_safety(source, name):
-            properties[name] = []
-        elif conjuncts := [printer.text(part.formula) for part in parts if part.is_safety]:
-            properties[_SAFETY_OF + name] = conjuncts
-            copied += (part.formula for part in parts if part.is_safety)
+        elif conjuncts := [part.formula for part in parts if part.is_safety]:
+            promised += ((name, part) for part in parts)
+            is_whole = parts == written and temporal.is_safety(source, name)
+            properties[name if is_whole else _SAFETY_OF + name] = [] if is_whole else list(map(printer.text, conjuncts))
+            copied += conjuncts if manifest.may_search or not is_whole else ()
         covered, omitted = _scope_of_property(source, name, parts)
         checked += covered
         named += covered if name not in invariants else ()
@@ -134,6 +148,12 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
     checks = SpecScope(
         manifest.name, tuple(checked), not_checked, is_covered, invariants=tuple(invariants), properties=tuple(named)
     )
+    promises = [Promise("invariant", name, "invariant", name) for name in invariants]
+    for name, part in promised if manifest.may_search else ():
+        if part.is_safety:
+            formula = printer.text(part.formula if part.kind == "initial" else part.formula.operands[0])
+            is_alone = name != _SPECIFICATION and sum(name == other for other, _ in promised) == 1
+            promises.append(Promise("property", name if is_alone else _quoted(source, part, name), part.kind, formula))
     return Obligations(
         init=first,
         next=printer.text(whole.next) if whole.next and spec.check_next else None,
@@ -141,6 +161,7 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source, formulas: Formula
         subscript=printer.operand(whole.subscript) if whole.subscript else None,
         invariants=tuple(invariants),
         properties=properties,
+        promises=tuple(promises),
         checks=checks,
     )
 

@@ -13,7 +13,7 @@ from typing import Final, Literal, Protocol, cast
 
 import msgspec
 
-from checker.replay import obligations
+from checker.replay import obligations, search
 from checker.replay.driver import IN_NEXT, STEP
 from checker.replay.evaluate import EVENT, Evaluated, Explanation, is_event
 from checker.replay.replay import Replay
@@ -99,7 +99,7 @@ def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Expl
     # A thorough copy evaluates arguments and comparisons that the action itself would skip, which may have no value.
     for is_thorough in (True, False):
         copy = InstrumentedCopy(source, replaced, is_thorough=is_thorough)
-        definitions = _definitions(copy, explanations, is_generated=replay.manifest.spec is not None)
+        definitions = _definitions(copy, explanations, replay)
         packed = [each.packed for each in explanations]
         outcome, _ = replay.run_beside(packed, MODULE, definitions, "CONSTRAINT TraceProbed")
         if outcome.error is None:
@@ -126,8 +126,10 @@ class InstrumentedCopy:
         action = self.formula(self.source.named(operator, ex.bound_name(obligations.EVENT)), printer)
         if IN_NEXT not in self.source.definitions:
             return action
-        self._mapped = self.source.used_by([operator])
-        return f"({action} /\\ {self.formula(self.source.named(IN_NEXT), printer)})"
+        has_conditions = any(map(is_event, self.source.definitions[IN_NEXT].body.walk()))
+        self._mapped = frozenset() if has_conditions else self.source.used_by([operator])  # those concern one event
+        in_next = self.source.named(IN_NEXT, ex.bound_name(obligations.EVENT))
+        return f"({action} /\\ {self.formula(in_next, printer)})"
 
     def formula(
         self, formula: Expression, printer: Printer, calls: tuple[int, ...] = (0,), later: Sequence[Expression] = ()
@@ -169,14 +171,11 @@ class InstrumentedCopy:
         bounds, inner = printer.bounds(exists.bounds)
         sets = {bound: bound.members for bound in exists.bounds if bound.members}
         searched = ex.built_in(ex.TUPLE, *sets.values())
-        if self.points[calls[-1]].text == IN_NEXT and "TraceEvent" in searched.names(Kind.DEFINITION):
-            self._mapped = frozenset()  # side conditions have only disjuncts that concern their event
-            return f"(\\E {bounds} : {self.formula(exists.operands[0], inner, calls)})"
         shown = ", ".join(f"{_element(bound)} \\in {self.source.text(members)}" for bound, members in sets.items())
         number = self._add(_Point("choice", calls[-1], f"\\E {shown}", tuple(map(ex.spelling, exists.binds)), searched))
         chosen = _print("passed", number, [inner.scope[name] for name in exists.binds])
-        search = f"\\E {bounds} : {chosen} /\\ {self.formula(exists.operands[0], inner, calls)}"
-        return f"(IF (\\E {bounds} : TRUE) THEN ({search}) ELSE ~{_print('failed', number, ['0'])})"
+        searching = f"\\E {bounds} : {chosen} /\\ {self.formula(exists.operands[0], inner, calls)}"
+        return f"(IF (\\E {bounds} : TRUE) THEN ({searching}) ELSE ~{_print('failed', number, ['0'])})"
 
     def _call(self, call: Expression, printer: Printer, calls: tuple[int, ...]) -> str | None:
         name, called = call.name, self.source.copyable(call)
@@ -260,13 +259,14 @@ def _print(tag: str, number: int | str, values: Sequence[str] = ()) -> str:
     return f'PrintT(<<"{tag}", {number}, <<{", ".join(values)}>> >>)'
 
 
-def _definitions(copy: InstrumentedCopy, explanations: Sequence[Explanation], *, is_generated: bool) -> str:
-    event = f"TraceFields({EVENT})" if is_generated else EVENT
+def _definitions(copy: InstrumentedCopy, explanations: Sequence[Explanation], replay: Replay) -> str:
+    event = f"TraceFields({EVENT})" if replay.manifest.spec else EVENT
     cases = [
         f"Kind({EVENT}) = K_{kind} -> {attempts_at('trace', each, copy.step(each.operator))}"
         for kind, each in {each.kind: each for each in explanations}.items()
     ]
-    probed = f"TraceProbed == cursor = Len(Traces[trace]) => \\A e \\in {{{event}}} : CASE " + "\n[] ".join(cases)
+    at = search.AT_FURTHEST if replay.driver.is_search else "cursor = Len(Traces[trace])"
+    probed = f"TraceProbed == ({at}) => \\A e \\in {{{event}}} : CASE " + "\n[] ".join(cases)
     return "\n".join([explanations[0].preamble, *copy.definitions, probed])
 
 

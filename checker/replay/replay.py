@@ -9,6 +9,9 @@ Only a generated trace module may do without a canary, because a log need not ha
 TLC stops with an error at a value of the wrong type, or outside a function's domain. That error refuses its trace, or
 the canary, and the rest of the batch is then replayed again.
 
+If a generated module searches for a behaviour (checker/replay/search.py), the states are not counted, and an error of
+TLC gives no verdict: another branch may have avoided it.
+
 A trace module must have the variables `trace` and `cursor`. A generated module extends it, and prints the results.
 """
 
@@ -16,7 +19,7 @@ import re
 import tempfile
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -24,7 +27,7 @@ from types import TracebackType
 from typing import Final, Self
 
 from checker.errors import CannotCheck
-from checker.replay import canary
+from checker.replay import canary, search
 from checker.replay.coverage import Coverage
 from checker.replay.driver import STEP, Driver, driver_of
 from checker.replay.trace_data import data_module
@@ -32,6 +35,7 @@ from checker.scope import Detail, Release
 from checker.tla import tlc, tlc_config
 from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
+from checker.tla.tla_value import Value
 from checker.trace.behaviours import Segment, segments_of
 from checker.trace.causes import BrokenRule, CauseRules
 from checker.trace.load import Traces
@@ -150,15 +154,18 @@ class Replay:
         self._rules = CauseRules(manifest, traces)
         self.manifest = manifest
         self.traces = traces
-        self._tool = tool.depth_first() if manifest.is_depth_first else tool
+        self.driver = driver or driver_of(manifest)
+        if traces.open_order:
+            self.driver = self.driver.searching()
+        self._tool = tool.depth_first() if self.driver.is_search else tool
         self._needs_canary = bool(manifest.canaries) or manifest.spec is None
         self._jvms = jvms
         self._timeout_s = timeout_s
         self._behaviours: Sequence[array[int]] = ()
         self._segments: list[Segment] = []
         self._refused: dict[int, int | None] = {}  # like Replayed.refused, but for segments
+        self._pruned: list[int] = []  # the refused segments in whose search a promise was broken
         self._mismatches = 0
-        self.driver = driver or driver_of(manifest)
         self._scratch = tempfile.TemporaryDirectory(prefix="checker-")
         self.pool = ThreadPoolExecutor(jvms)
         self._running: list[tuple[Batch, Future[tlc.TlcResult]]] = []
@@ -198,6 +205,7 @@ class Replay:
         for batch, future in self._running:  # the list grows if a batch must be replayed again
             self._interpret(replayed, batch, future.result())
         self._locate(replayed)
+        self._blame_promises()
         self._count_states(replayed)
         for number, place in sorted(self._refused.items()):
             segment = self._segments[number]
@@ -209,7 +217,7 @@ class Replay:
         if any(segment.offset for segment in self._segments):
             replayed.notes.append(Detail(f"replayed in {len(self._segments):,} segments, cut at snapshots"))
         for key, length in self.accepted_prefixes(replayed).items():
-            rest = self._behaviours[key][length:]
+            rest = self._behaviours[key][length : self._required(key)]
             self.coverage.remove(rest, self.packer.records(rest))
         return replayed
 
@@ -223,7 +231,10 @@ class Replay:
     def _count_states(self, replayed: Replayed) -> None:
         replayed.expected = self._expected(replayed)
         extra = replayed.distinct - replayed.expected
-        if extra > 0 and self.manifest.branching:
+        if self.driver.is_search:
+            replayed.expected = min(replayed.expected, replayed.distinct)
+            replayed.notes.append(Detail(f"TLC searched {replayed.distinct:,} states for a behaviour that fits"))
+        elif extra > 0 and self.manifest.branching:
             replayed.notes.append(
                 Detail(f"{extra:,} states are steps within events, or alternatives that the trace left open")
             )
@@ -264,12 +275,20 @@ class Replay:
         broken = self._rules.first_broken(indices, records, known)
         if broken is not None:
             self.broken_rules[key] = broken
-        self.coverage.add(indices, records)
+        self.coverage.add(indices[: self._required(key)], records[: self._required(key)])
         return records
 
+    def _required(self, key: int) -> int:
+        """Return the number of a key's events that are known to have taken effect."""
+        indices, intervals = self._behaviours[key], self.traces.open_order
+        return len(indices) - (intervals.pending(indices) if intervals else 0)
+
     def _pack(self, segment: Segment, events: int | None = None) -> PackedTrace:
-        indices = segment.indices[:events]
+        indices = segment.indices
+        if events is not None:
+            indices = array("l", map(indices.__getitem__, self.packer.prefix(indices, events)))
         packed = self.packer.pack(segment.key, indices, self.packer.records(indices))
+        packed.optional = max(packed.optional, len(indices) - (events or len(indices)))
         if segment.offset:
             packed.initial = 1
         return packed
@@ -321,9 +340,11 @@ class Replay:
         replayed.distinct += outcome.distinct
         if outcome.collision is not None and _probability(outcome.collision) >= _probability(replayed.collision):
             replayed.collision = outcome.collision
+        furthest, pruned = search.furthest(outcome.printed), dict(search.PRUNED.found_in(outcome.printed))
         for number, segment in enumerate(batch.segments, start=1):
             if number not in reached:
-                self._refused[segment] = None
+                self._refused[segment] = furthest.get(number, 0 if number in pruned else None)
+                self._pruned += [segment] if number in pruned else []
         for place, record in printed_ends(outcome):
             key = self._segments[batch.segments[place]].key if place < len(batch.segments) else None
             if key is not None and key not in self.broken_rules:
@@ -346,9 +367,12 @@ class Replay:
         number, place = _stopping_event(outcome) if outcome.violated or outcome.error else (0, 0)
         if not number or outcome.timed_out:
             return False
-        if batch.canary is not None and number > len(batch.segments) and place >= len(batch.canary.rows) - 1:
+        is_search = self.driver.is_search
+        if batch.canary and number > len(batch.segments) and (is_search or place >= batch.canary.required - 1):
             self._submit(batch.segments, needs_canary=False, is_repeat=True)
             return True
+        if is_search:
+            return False
         stopped = [*batch.segments, batch.canary_segment][number - 1]  # the canary's earlier events are real
         if outcome.violated is not None:
             self._break_rule(stopped, place, *self._violation(outcome.violated, place))
@@ -389,10 +413,14 @@ class Replay:
         text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
         return "invariant" if is_invariant else "property", text, name
 
-    def _break_rule(self, number: int, place: int, rule: str, text: str, formula: str) -> None:
+    def _break_rule(
+        self, number: int, place: int, rule: str, text: str, formula: str, state: Mapping[str, Value] | None = None
+    ) -> None:
         """Record that an event of a segment breaks a rule, unless an earlier event of the same key breaks one."""
         segment = self._segments[number]
-        broken = BrokenRule(segment.offset + min(max(place, 0), len(segment.indices) - 1), rule, text, formula)
+        broken = BrokenRule(
+            segment.offset + min(max(place, 0), len(segment.indices) - 1), rule, text, formula, state or {}
+        )
         if broken.position <= self.broken_rules.get(segment.key, broken).position:
             self.broken_rules[segment.key] = broken
 
@@ -404,18 +432,26 @@ class Replay:
             if outcome.timed_out and self.manifest.spec.check_next:
                 reason += "; if Next has many choices, spec.check_next = false saves time"
         number, cursor = _position(_last_state(outcome))
+        what = "TLC cannot evaluate this event"
+        if self.driver.is_search and outcome.is_exhausted:
+            number, cursor = [(0, 0), *((n, int(at)) for n, at in search.FURTHEST.found_in(outcome.printed))][-1]
+            what = "the search got no further than this event; narrow [order] or [unlogged], or allow more time"
+        elif self.driver.is_search:
+            what += " or one that overlaps it, on a branch that may be wrong; guard the expression"
+            if expression := self.driver.failed_expression(reason):
+                what += f" `{expression}`"
         if batch.canary is not None and number > len(batch.events):
             number = batch.segments.index(batch.canary_segment) + 1
         if 0 < number <= len(batch.events) and 0 < cursor <= len(batch.events[number - 1]):
             index = batch.events[number - 1][cursor - 1]
-            reason = f"{self.traces.place(index)}: TLC cannot evaluate this event: {reason}"
+            reason = f"{self.traces.place(index)}: {what}: {reason}"
         return f"TLC did not finish: {reason}"
 
     def _locate(self, replayed: Replayed) -> None:
         """Find where each refused trace was refused: replay it again, printing the cursor of every state."""
         located: list[int] = []
         events = 0
-        for segment in self._refused:
+        for segment in (segment for segment, place in self._refused.items() if place is None):
             events += len(self._segments[segment].indices)
             if events > LOCATED_EVENTS_MAX and located:
                 replayed.notes.append(
@@ -433,7 +469,7 @@ class Replay:
             replayed.reasons.append(self._reason(batch, outcome))
             return
         last: dict[int, int] = {}
-        for number, cursor in _AT.found_in(outcome.printed):
+        for number, cursor in (each for each in _AT.found_in(outcome.printed) if each[1] != "0"):
             last[number] = max(last.get(number, 0), int(cursor))
         for number, (segment, trace) in enumerate(zip(located, packed, strict=True), start=1):
             if number not in last:
@@ -443,6 +479,24 @@ class Replay:
                 name = self.traces.keys[trace.key]
                 raise CannotCheck(f"TLC refused the trace of {name!r} once and accepted it once")
             self._refused[segment] = last[number] - 1
+
+    def _blame_promises(self) -> None:
+        """Find the refused traces in which the search could have gone on, but only by breaking a promise."""
+        if not self._pruned:
+            return
+        packed = [self._pack(self._segments[each], (self._refused[each] or 0) + 1) for each in self._pruned]
+        definitions, config = search.breaking(self.driver.promises, self.driver.variables)
+        outcome, _ = self.run_beside(
+            packed, "Breaking", definitions, self.driver.constants + config, extends_config=False
+        )
+        for number, (promise, place, state) in search.broken_in(outcome.printed, self.driver.promises).items():
+            segment = self._pruned[number - 1]
+            last = self.traces.id(self._segments[segment].indices[self._refused.pop(segment) or 0])
+            index = packed[number - 1].indices[max(place, 0)]
+            text = f"{promise.name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
+            text += f"; no behaviour that fits the events up to {last} keeps all invariants and properties"
+            place = self._segments[segment].indices.index(index)
+            self._break_rule(segment, place, promise.rule, text, promise.name, state)
 
     def _expected(self, replayed: Replayed) -> int:
         """Return the number of states that TLC must find: one for each trace, and one for each accepted event."""
@@ -454,7 +508,7 @@ class Replay:
                     return replayed.distinct  # not all were located, so there is no number to compare with
                 expected += place + 1
             if batch.canary is not None:
-                corrupted = len(batch.canary.rows) - 1
+                corrupted = batch.canary.required - 1
                 place = self._refused.get(batch.canary_segment)
                 expected += min(corrupted, corrupted if place is None else place) + 1
         return expected

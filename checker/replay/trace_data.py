@@ -10,6 +10,7 @@ from operator import mul
 from typing import Final
 
 from checker.tla.literals import INTEGER_MAX, literal, model_constants, with_model_values
+from checker.trace.intervals import Window
 from checker.trace.manifest import EventKind, Manifest
 from checker.trace.pack import PackedEvent, PackedTrace, Packer
 
@@ -81,7 +82,9 @@ def data_module(packer: Packer, packed: Sequence[PackedTrace], name: str = "Trac
     - `Param_<name>(t)`: a constant of the t-th trace.
 
     A generated trace module also gets `TraceFields(e)`, which is an event as a record, and `TraceInitial` and
-    `TraceStarts`, which describe the initial events. A hand-written trace module gets `IsPiece`, `IsResumed(t)` and
+    `TraceStarts`, which describe the initial events, and the definitions of `_orders`.
+
+    A hand-written trace module gets `IsPiece`, `IsResumed(t)` and
     `Resumed(t)` instead. The last is the record of the variables from a checkpoint.
     """
     manifest = packer.manifest
@@ -118,6 +121,7 @@ def data_module(packer: Packer, packed: Sequence[PackedTrace], name: str = "Trac
     else:
         yield _records(manifest)
         yield from _starts(packed)
+        yield from _orders(packer, packed)
     yield "=" * 78 + "\n"
 
 
@@ -135,6 +139,7 @@ def declarations(manifest: Manifest) -> str:
         names += ("Values_node", "TraceNodes")
     if manifest.spec is not None:
         names += ("TraceFields(e)", "TraceInitial", "TraceStarts")
+        names += ("TraceRequired", "TraceEnding", "TraceWindowOf", "TraceWindows")
     else:
         names += ("IsPiece", "IsResumed(t)", "Resumed(t)")
     definitions = "".join(f"{name} == 0\n" for name in names)
@@ -195,6 +200,28 @@ def _starts(packed: Sequence[PackedTrace]) -> Iterable[str]:
         pairs = [f"Values_node[{node}] :> TraceFields(Traces[{number}][{place}])" for node, place in last.items()]
         starts.append(" @@ ".join(pairs) or "<<>>")
     yield "TraceStarts == <<" + ",\n".join(starts) + ">>\n"
+
+
+def _orders(packer: Packer, packed: Sequence[PackedTrace]) -> Iterable[str]:
+    """Yield the TLA+ definitions that say in which orders the events of each trace may be taken.
+
+    The first `TraceRequired` events of a trace must be taken, and the first `TraceEnding` are known to have ended.
+    `TraceWindowOf` has the position of each event's `Window` in `TraceWindows`, unless the order is known.
+    """
+    intervals, numbers = packer.traces.open_order, {Window(): 1}
+    yield "TraceRequired == <<" + ",\n".join(str(trace.required) for trace in packed) + ">>\n"
+    ending = (len(trace.rows) - (intervals.pending(trace.indices) if intervals else 0) for trace in packed)
+    yield "TraceEnding == <<" + ",\n".join(map(str, ending)) + ">>\n"
+    traces = []
+    for trace in packed:
+        windows = intervals.windows(trace.indices, trace.initial) if intervals else ()
+        traces.append("<<" + ",\n".join([str(numbers.setdefault(each, len(numbers) + 1)) for each in windows]) + ">>")
+    yield "TraceWindowOf == <<" + ",\n".join(traces) + ">>\n"
+    table = (
+        f"<<{early},{{{','.join(map(str, after))}}},{near},{{{','.join(f'<<{a},{b}>>' for a, b in far)}}}>>"
+        for early, after, near, far in numbers
+    )
+    yield "TraceWindows == <<" + ",\n".join(table) + ">>\n"
 
 
 def _layouts(packer: Packer, packed: Sequence[PackedTrace]) -> dict[int, _Layout]:

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec import UNSET
 
+from checker.replay.driver import UNLOGGED
 from checker.replay.evaluate import is_event
 from checker.replay.replay import Replay
 from checker.replay.variation.changes import Change, Sampling
@@ -154,7 +155,7 @@ def logged_fields(manifest: Manifest, traces: Traces) -> tuple[set[EventField], 
 def _known_paths(manifest: Manifest, kind: EventKind) -> Iterator[str]:
     """Yield the paths of a kind's declared fields, and of the fields that select, order or split events."""
     yield from (source.path or name for name, source in kind.sources.items())
-    paths = [manifest.split_by, manifest.order.field, kind.selector.join_by, *kind.selector.where]
+    paths = [manifest.split_by, manifest.order.field, manifest.order.end, kind.selector.join_by, *kind.selector.where]
     if log := manifest.log:
         paths += [log.event or "event", log.node, log.id, log.cause, *log.where]
         paths += _SPAN_FIELDS if log.format == "otlp" else ()
@@ -204,7 +205,8 @@ def _is_mentioned(manifest: Manifest, source: Source, kind: EventKind, name: str
     init = source.definitions["TraceFirstState"].body
     while init.operator == ex.IF:  # the snapshots of all kinds of events precede the initial predicate
         init = init.operands[2]
-    own = ex.all_of([source.definitions[kind.replay].body, init])
+    guesses = [source.definitions[UNLOGGED].body] if manifest.unlogged else []
+    own = ex.all_of([source.definitions[kind.replay].body, init, *guesses])
     selected = [
         each.operands[1].name for each in own.walk() if each.operator == ex.SELECT and is_event(each.operands[0])
     ]

@@ -15,11 +15,12 @@ from pathlib import Path
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.trace.intervals import Window
 from checker.trace.load import EVERY_KEY, NO_KEY, Traces, load
 from checker.trace.logs import load_logs
 from checker.trace.manifest import Manifest
 from checker.trace.omissions import absent_fields
-from checker.trace.order import ordered
+from checker.trace.order import intervals_of, ordered
 from checker.trace.slots import slot_of
 
 
@@ -42,6 +43,7 @@ def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -
     `more_dirs` has further logs, or folders of them. Raises CannotCheck if the files are missing or malformed.
     """
     traces = (load if manifest.log is None else load_logs)(run, manifest, more_dirs)
+    traces.intervals = intervals_of(traces, manifest)
     traces.absent = absent_fields(traces, manifest)
     traces.notes.extend(f"no event has the field {path!r}" for path in traces.absent)
     return traces
@@ -75,14 +77,18 @@ def only_since(traces: Traces, behaviours: list["array[int]"], since_ms: int) ->
 def segments_of(traces: Traces, manifest: Manifest, key: int, behaviour: "array[int]") -> Iterator[Segment]:
     """Yield a key's events in segments that TLC can replay independently, cut at snapshots of the whole state.
 
-    Neighbouring segments share the snapshot event between them. Cuts are at least `spec.segment_events` events apart.
+    Neighbouring segments share the snapshot event between them. Cuts are at least `spec.segment_events` events apart,
+    and only at snapshots that no other event overlaps.
     There is only one segment if the manifest has no [spec], or has properties to check.
     """
     begin = 0
     if manifest.spec is not None and not manifest.spec.properties:  # a property may have an initial predicate
         length, initial = manifest.spec.segment_events, initial_events(traces, manifest, behaviour)
-        for place in range(initial, len(behaviour) - length):
-            if place - begin >= length and manifest.kinds[traces.kind_of(behaviour[place])].transition.snapshot:
+        snapshots = {traces.kinds.index(name) for name, kind in manifest.kinds.items() if kind.transition.snapshot}
+        windows = traces.open_order.windows(behaviour, initial) if traces.open_order and snapshots else None
+        for place in range(initial, len(behaviour) - length) if snapshots else ():
+            is_alone = windows is None or windows[place] == Window()
+            if place - begin >= length and traces.kind[behaviour[place]] in snapshots and is_alone:
                 yield Segment(key, begin, behaviour[begin : place + 1])
                 begin = place
     yield Segment(key, begin, behaviour[begin:] if begin else behaviour)

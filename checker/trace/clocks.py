@@ -9,8 +9,9 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from checker.errors import CannotCheck
+from checker.trace.mapping import DURATION, Duration
 
-Instant = int | float | Decimal
+Instant = int | float
 
 COUNTS_AN_EVENT_MAX: Final = 1000
 """The most that an entry of an array may have counted for each event of the run, if the array is a vector clock."""
@@ -19,6 +20,7 @@ _NUMBER: Final = "a number"
 _NAMED: Final = "an object of counts"
 _PAIRS: Final = "a list of pairs"
 _ARRAY: Final = "an array of counts"
+_UNITS_NS: Final = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9}
 _FRACTION: Final = re.compile(r"\.[0-9]+")
 _SECONDS: Final = frozenset(("seconds", "secs", "sec", "tv_sec", "secs_since_epoch", "epochSecond"))
 _NANOSECONDS: Final = frozenset(("nanos", "nanoseconds", "nsec", "tv_nsec", "nanos_since_epoch", "nanoOfSecond"))
@@ -27,12 +29,14 @@ _NANOSECONDS: Final = frozenset(("nanos", "nanoseconds", "nsec", "tv_nsec", "nan
 class Clocks(NamedTuple):
     """A sortable number for each event.
 
-    A time becomes seconds since 1970. A vector clock becomes the sum of its entries, which is larger than the sum of
+    A time becomes nanoseconds since 1970, unless it is a plain number, whose unit is not known.
+    A vector clock becomes the sum of its entries, which is larger than the sum of
     every earlier clock. Unlike a time, it never runs backwards, so it overrules the order of the lines.
     """
 
     instants: list[Instant]
     are_vectors: bool
+    are_numbers: bool
 
 
 def read_clocks(values: Sequence[Any], nodes: Sequence[str], place: Callable[[int], str]) -> Clocks:
@@ -68,7 +72,21 @@ def read_clocks(values: Sequence[Any], nodes: Sequence[str], place: Callable[[in
             f"{place(0)}: order.field is {values[0]!r}, which is not a vector clock, because {doubt}; log a time as "
             "one number, or a vector clock as an object with the names that log.node gives"
         )
-    return Clocks(instants, first in (_NAMED, _PAIRS, _ARRAY))
+    return Clocks(instants, first in (_NAMED, _PAIRS, _ARRAY), first == _NUMBER)
+
+
+def duration(value: Duration, key: str, *, of_numbers: bool) -> Instant:
+    """Return a duration in the unit of the instants. `of_numbers` says whether that unit is not known.
+
+    Raises CannotCheck, naming the manifest's `key`, if the duration has a unit and the times have none, or vice versa.
+    """
+    if isinstance(value, str) and (found := re.match(DURATION, value)):
+        if of_numbers:
+            raise CannotCheck(f"{key} is {value!r}, but the times are plain numbers; give a number in their unit")
+        return int(Decimal(found[1]) * _UNITS_NS[found[2]])
+    if value and not of_numbers:
+        raise CannotCheck(f'{key} is {value:g}, which has no unit; write a text such as "{value:g}ms"')
+    return int(value) if float(value).is_integer() else float(value)
 
 
 def _read(value: Any) -> tuple[str, Instant] | None:
@@ -99,12 +117,12 @@ def _count(value: object) -> int:
     return int(value)
 
 
-def _time(text: str) -> tuple[str, Decimal]:
-    """Convert an RFC 3339 time to seconds since 1970, keeping the nanoseconds that `datetime` would drop."""
+def _time(text: str) -> tuple[str, int]:
+    """Convert an RFC 3339 time to nanoseconds since 1970, keeping the digits that `datetime` would drop."""
     time, fraction = datetime.fromisoformat(text), _FRACTION.search(text)
     whole = time.replace(microsecond=0, tzinfo=time.tzinfo or UTC).timestamp()
     form = f"a time {'with' if time.tzinfo else 'without'} a zone"
-    return form, int(whole) + Decimal(fraction[0] if fraction else time.microsecond / 1e6)
+    return form, int(whole) * 10**9 + (int(fraction[0][1:10].ljust(9, "0")) if fraction else time.microsecond * 1000)
 
 
 def _doubt_on_names(clocks: Sequence[dict[str, int]], nodes: Sequence[str]) -> str:

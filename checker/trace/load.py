@@ -22,6 +22,7 @@ import msgspec
 
 from checker.errors import CannotCheck, Incompatible
 from checker.text import LINE_CHARS_MAX
+from checker.trace.intervals import Intervals
 from checker.trace.manifest import Manifest
 from checker.trace.mapping import FLAG, Field, extract
 from checker.trace.states import State
@@ -111,6 +112,7 @@ class Traces:
         writers: The nodes that have records in each file that was read. Not set for a piece, nor are the following.
         ignored: The number of lines that are not events of the spec, by their name.
         absent: The name of each optional or defaulted field that no event has, by its path.
+        intervals: When each event may have happened, if TLC is to search the order.
     """
 
     is_piece = False
@@ -133,6 +135,7 @@ class Traces:
         self.writers: dict[Path, set[str]] = {}
         self.ignored: Mapping[str, int] = {}
         self.absent: dict[str, str] = {}
+        self.intervals: Intervals | None = None
         self.states: dict[int, State] = {}
         self.earlier: dict[int, array[int]] = {}
         self.source = array("H")  # the number of its file
@@ -143,6 +146,11 @@ class Traces:
 
     def __len__(self) -> int:
         return len(self.kind)
+
+    @property
+    def open_order(self) -> Intervals | None:
+        """The intervals of the events if they allow several orders, and otherwise None."""
+        return self.intervals if self.intervals and self.intervals.is_open else None
 
     def file_of(self, index: int) -> TraceFile:
         return self.files[self.source[index]]

@@ -285,7 +285,7 @@ def _in_order(entries: list[_Entry], manifest: Manifest, log: Log) -> list[_Entr
     is_sorted = order.by == "field" or log.format == "otlp"
     if clock := order.field or ("start" if is_sorted else None):
         values, nodes = [lookup(each.record, clock) for each in entries], [str(each.node) for each in entries]
-        instants, are_vectors = read_clocks(values, nodes, lambda index: entries[index].place)
+        instants, are_vectors, _ = read_clocks(values, nodes, lambda index: entries[index].place)
         if is_sorted or are_vectors:
             return _sorted(entries, instants)
     latest: dict[str | int, int] = {}

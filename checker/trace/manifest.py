@@ -24,7 +24,18 @@ from checker.text import TOML_CHARS_MAX, read_text, read_toml
 from checker.tla import tlc_config
 from checker.trace import spec_files
 from checker.trace.log_section import Log
-from checker.trace.mapping import Conjuncts, Field, MappedStep, Observed, Order, Selector, Spec, Transition, Where
+from checker.trace.mapping import (
+    Conjuncts,
+    Field,
+    MappedStep,
+    Observed,
+    Order,
+    Selector,
+    Spec,
+    Transition,
+    Unlogged,
+    Where,
+)
 from checker.trace.slots import HashName
 
 DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node", "value"]
@@ -284,8 +295,7 @@ class Manifest:
         shapes: The named shapes that other shapes may refer to.
         enabled: The expressions that show in an explanation what a node could have done instead.
         named_nodes: Whether TLC sees the nodes' names instead of the numbers 1, 2, 3 and so on.
-        branching: Whether a trace may fit several behaviours of the spec.
-        is_depth_first: Whether TLC looks for only one of those behaviours, instead of following them all.
+        branching: Whether the action of an event may leave the spec a choice.
         vary_fields: Whether an accepted run is replayed with altered values, to find fields without effect
             (checker/replay/unconstrained.py).
         tlc_jar: The jar whose parser reads the modules, or None for the default.
@@ -321,7 +331,6 @@ class Manifest:
     spec: Spec | None
     named_nodes: bool
     branching: bool
-    is_depth_first: bool
     vary_fields: bool
     tlc_jar: Path | None = None
     also: "tuple[Manifest, ...]" = ()
@@ -331,6 +340,22 @@ class Manifest:
     required_actions: tuple[str, ...] = ()
     silent_nodes: bool = False
     has_default_order: bool = False
+    unlogged: Unlogged | None = None
+
+    @property
+    def leaves_choices(self) -> bool:
+        """Whether the same events, in the same order, may fit several behaviours of the spec."""
+        return bool(self.branching or self.unlogged or any(kind.transition.steps[1:] for kind in self.kinds.values()))
+
+    @property
+    def has_unlogged_steps(self) -> bool:
+        """Whether TLC may guess steps that no event stands for."""
+        return bool(self.unlogged) or any(step.repeat for kind in self.kinds.values() for step in kind.transition.steps)
+
+    @property
+    def may_search(self) -> bool:
+        """Whether a run may need the search for a behaviour (checker/replay/search.py)."""
+        return self.spec is not None and (self.leaves_choices or self.order.by == "clock")
 
     @property
     def search_path(self) -> tuple[Path, ...]:
@@ -403,6 +428,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     libraries: tuple[str, ...] = ()
     log: Log | None = None
     order: Order | None = None
+    unlogged: Unlogged | None = None
     nodes: Literal["names", "numbers"] | None = None
     branching: bool = False
     vary_fields: bool = True
@@ -575,12 +601,12 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         libraries=(*libraries, *(path.parent / library for library in file.libraries)),
         tlc_jar=tlc_jar,
         log=file.log and file.log.with_defaults(),
-        order=file.order or _default_order(file.log),
+        order=file.order or _default_order(file),
         spec=file.spec,
         vary_fields=file.vary_fields,
         named_nodes=file.nodes == "names" if file.nodes else file.spec is not None,
-        branching=file.branching or any(len(kind.steps) > 1 for kind in file.event.values()),
-        is_depth_first=file.branching and file.spec is not None,
+        branching=file.branching,
+        unlogged=file.unlogged,
     )
     _raise_any(path, (*errors, *_errors_of(manifest)))
     manifest = _with_spec_config(manifest)
@@ -663,7 +689,13 @@ def _type_errors(tree: Mapping[str, object]) -> Iterator[str]:
 
 def _home(key: str) -> str:
     """Return the end of a message that says in which table a misplaced key belongs, or "" if no table has the key."""
-    tables = {"in [spec]": Spec, "above the first table": _File, "in [log]": Log, "in [event.<Kind>]": _KindFile}
+    tables: dict[str, type[msgspec.Struct]] = {
+        "in [spec]": Spec,
+        "above the first table": _File,
+        "in [log]": Log,
+        "in [order]": Order,
+    }
+    tables |= {"in [event.<Kind>]": _KindFile}
     homes = [place for place, table in tables.items() if key in table.__struct_fields__]
     return f"; this key belongs {' or '.join(homes)}" if homes else ""
 
@@ -673,10 +705,10 @@ def _ignored(file: _File) -> frozenset[str]:
     return frozenset((*file.ignored, *(event for event in bounds if event is not None)))
 
 
-def _default_order(log: Log | None) -> Order:
-    if log is None:
+def _default_order(file: _File) -> Order:
+    if file.log is None:
         return Order("cause")
-    return Order("clock", "start") if log.format == "otlp" else Order("line")
+    return Order("clock", "start", "end" if file.spec else None) if file.log.format == "otlp" else Order("line")
 
 
 def _kind(name: str, kind: _KindFile, file: _File, errors: list[str]) -> EventKind:
@@ -852,6 +884,10 @@ def _log_errors(manifest: Manifest) -> Iterator[str]:
     log, order = manifest.log, manifest.order
     if (order.by in ("field", "clock")) != (order.field is not None):
         yield f'order: by = "{order.by}" {"takes no" if order.field else "needs a"} field'
+    if order.has_intervals and (order.by != "clock" or manifest.spec is None):
+        yield 'order: end, uncertainty and late need by = "clock", and [spec] in place of trace_module'
+    for name in order.late.keys() - manifest.kinds.keys() if isinstance(order.late, dict) else ():
+        yield f"order.late: there is no event {name!r}"
     if order.by == "line" and log is None:
         yield 'order: by = "line" needs [log], because traces have a file for each node'
     for kind in manifest.kinds.values():
@@ -884,6 +920,8 @@ def _checkpoint_errors(manifest: Manifest) -> Iterator[str]:
 def _spec_errors(manifest: Manifest) -> Iterator[str]:
     spec, kinds = manifest.spec, manifest.kinds.values()
     if spec is None:
+        if manifest.unlogged:
+            yield "unlogged: needs [spec]; a trace module takes such steps itself, with branching = true"
         return
     yield from (f"spec.initial: there is no event {name!r}" for name in spec.initial if name not in manifest.kinds)
     if spec.initial and not spec.init and not any(kind.transition.snapshot for kind in manifest.kinds.values()):

@@ -19,7 +19,9 @@ Conjuncts = str | tuple[str, ...]
 """A TLA+ formula, or several that must all hold."""
 
 Observed = Literal["before", "after", "never"]
-Positive = Annotated[int, msgspec.Meta(ge=1)]
+Positive = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
+DURATION: Final = r"^([0-9]+(?:\.[0-9]+)?) ?(ns|us|ms|s)$"
+Duration = Annotated[float, msgspec.Meta(ge=0, le=1e18)] | Annotated[str, msgspec.Meta(pattern=DURATION)]
 
 
 class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -57,10 +59,38 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     - cause: Any order that preserves the order of each node's own events.
     - clock: Like cause, but among the events that could come next, the one with the earliest `field` is taken. A vector
       clock also decides the order of a node's own events.
+
+    With times as the clock, and with [spec], TLC searches all orders that the times allow:
+
+    - `end` is the path of the time by which an event has taken effect. `field` is then the time at which it began. An
+      event whose end is null may take effect at any later time, or never.
+    - `uncertainty` is the most by which a node's clock may be wrong.
+    - `late` is the longest time between a step and its line, for all events or by their kinds. Such a step may have
+      come before earlier lines of its own node.
+
+    A duration is a text such as "2ms" or, if the times are plain numbers, a number in their unit.
     """
 
     by: Literal["line", "field", "cause", "clock"]
     field: str | None = None
+    end: str | None = None
+    uncertainty: Duration = 0
+    late: Duration | dict[str, Duration] = 0
+
+    @property
+    def has_intervals(self) -> bool:
+        """Whether an event may have happened at another time than that in `field`."""
+        return bool(self.end or self.uncertainty or self.late)
+
+
+class Unlogged(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A manifest's [unlogged] section, which names the steps that the program takes without logging them.
+
+    TLC may guess up to `bound` steps of the TLA+ `actions` before each event. In these formulas, `e` is that event.
+    """
+
+    actions: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    bound: Positive
 
 
 class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

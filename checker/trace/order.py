@@ -2,19 +2,26 @@
 
 By default no clock is used. Which extension is taken makes no difference if the spec's unordered events commute; `seed`
 picks another one to test that. For logs that lack causes, the manifest's [order] picks one by line, field or clock.
+If the clock leaves several orders open, this is only the first that TLC tries (checker/trace/intervals.py).
 Real time between clients is not in this graph: it is checked on the clients' histories.
 """
 
 import heapq
 import random
 from array import array
-from collections.abc import Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
 
 from checker.errors import CannotCheck
-from checker.trace.clocks import Instant, read_clocks
+from checker.trace.clocks import Instant, duration, read_clocks
+from checker.trace.intervals import NEVER, Intervals, narrowed
 from checker.trace.load import Traces
+from checker.trace.manifest import Manifest
 from checker.trace.mapping import Order, lookup
+
+_Before = Callable[[int], Sequence[int]]
+_OWN_ORDER = "is before, on the same node,"
 
 STEPS_DOUBLED_MAX = 6
 """The base-2 logarithm of the most events that a random causal order takes from one node in one turn.
@@ -35,14 +42,16 @@ def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int
         return linear_extension(traces, seed)
     if seed is not None:
         raise CannotCheck(f"--seed-order needs a partial order, but the manifest orders by {order.by}; leave it out")
+    if traces.intervals:
+        return array("l", traces.intervals.order)
     indices, are_vectors = range(len(traces)), False
     if order.field:
         values = [lookup(traces.record(index), order.field) for index in indices]
-        instants, are_vectors = read_clocks(values, list(map(traces.node, indices)), traces.place)
+        instants, are_vectors, _ = read_clocks(values, list(map(traces.node, indices)), traces.place)
     else:
         instants = list(map(traces.position, indices))
     chains = [[index, index + 1] for index in indices] if are_vectors else _chains(traces)
-    merged = _earliest_first(traces, instants, chains)
+    merged = _earliest_first(traces, instants, chains, traces.causes_of)
     for before, after in pairwise(merged if order.by != "clock" else ()):
         if instants[after] < instants[before]:
             raise CannotCheck(
@@ -50,6 +59,75 @@ def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int
                 'order by "cause" or by "clock" instead'
             )
     return merged
+
+
+def intervals_of(traces: Traces, manifest: Manifest) -> Intervals | None:
+    """Return when each event may have happened, or None if TLC is not to search the orders of this manifest.
+
+    Raises CannotCheck if a time is missing or malformed, or if the causes form a cycle.
+    """
+    order, indices = manifest.order, range(len(traces))
+    if order.by != "clock" or manifest.spec is None or not order.field:
+        return None
+    records, nodes = list(map(traces.record, indices)), list(map(traces.node, indices))
+    values = [lookup(record, order.field) for record in records]
+    ending = [lookup(record, order.end) for record in records] if order.end else []
+    values += [value if end is None else end for value, end in zip(values, ending, strict=False)]
+    clocks = read_clocks(values, nodes * (1 + bool(ending)), lambda index: traces.place(index % len(traces)))
+    if clocks.are_vectors:
+        if order.has_intervals:
+            raise CannotCheck(f"{manifest.path}: order.field is a vector clock, so remove end, uncertainty and late")
+        return None
+    begins = finishes = clocks.instants[: len(traces)]
+    if ending:
+        finishes = [
+            NEVER if end is None else at for end, at in zip(ending, clocks.instants[len(traces) :], strict=True)
+        ]
+        for index in (index for index in indices if finishes[index] < begins[index]):
+            raise CannotCheck(f"{traces.place(index)}: ends before it begins; correct order.field or order.end")
+    of_numbers = clocks.are_numbers and not (manifest.log and manifest.log.format == "otlp")
+    error = duration(order.uncertainty, f"{manifest.path}: order.uncertainty", of_numbers=of_numbers)
+    lateness = order.late if isinstance(order.late, dict) else dict.fromkeys(manifest.kinds, order.late)
+    late = [
+        duration(lateness.get(kind, 0), f"{manifest.path}: order.late", of_numbers=of_numbers) for kind in traces.kinds
+    ]
+    earliest = [begin - late[kind] for begin, kind in zip(begins, traces.kind, strict=True)]
+    before = [list(traces.causes_of(index)) for index in indices]
+    chains = _chains(traces)
+    for first, past in chains:
+        if order.end or order.late:
+            pairs = _by_own_clock(range(first, past), earliest, begins, finishes, 2 * error)
+        else:
+            pairs = pairwise(range(first, past))
+        for earlier, later in pairs:
+            before[later].append(earlier)
+    if order.end or order.late:
+        chains = [[index, index + 1] for index in indices]
+    causal = _earliest_first(traces, finishes, chains, before.__getitem__)
+    starts, ends = [each - error for each in earliest], [each + error for each in finishes]
+    return narrowed(starts, ends, before, causal, traces.key)
+
+
+def _by_own_clock(
+    indices: range, earliest: Sequence[Instant], begins: Sequence[Instant], ends: Sequence[Instant], reach: Instant
+) -> Iterator[tuple[int, int]]:
+    """Yield the pairs of one node's events whose order its clock shows, without most that follow from others.
+
+    The error of a clock does not separate its own times, so pairs that are up to `reach` apart must be listed. At the
+    very same time, the earlier line comes first, unless the other may have been logged late.
+    """
+    own = sorted(indices, key=lambda index: (ends[index], begins[index]))
+    times = [ends[index] for index in own]
+    for place, index in enumerate(own):
+        find = bisect_left if earliest[index] < begins[index] else bisect_right
+        implied = earliest[index] - reach
+        for at in reversed(range(find(times, earliest[index], 0, place))):
+            if times[at] < implied:
+                break
+            yield own[at], index
+            if earliest[own[at]] == times[at]:
+                break
+            implied = max(implied, earliest[own[at]])
 
 
 def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
@@ -85,13 +163,15 @@ def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
             progress = progress or index > begin
             chain[0] = index
         if not progress:
-            raise CannotCheck(_cycle(traces, chains, emitted))
+            raise CannotCheck(_cycle(traces, chains, emitted, traces.causes_of))
         if any(begin == end for begin, end in chains):
             chains = [chain for chain in chains if chain[0] < chain[1]]
     return order
 
 
-def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[list[int]]) -> "array[int]":
+def _earliest_first(
+    traces: Traces, instants: Sequence[Instant], chains: list[list[int]], before: _Before
+) -> "array[int]":
     """Return all event indices in causal order, always taking the earliest event whose causes have been taken."""
     emitted, order = bytearray(len(traces)), array("l")
     ready: list[tuple[Instant, int, list[int]]] = []
@@ -99,7 +179,7 @@ def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[li
     woken = chains
     while True:
         for chain in (chain for chain in woken if chain[0] < chain[1]):
-            missing = next((cause for cause in traces.causes_of(chain[0]) if not emitted[cause]), None)
+            missing = next((cause for cause in before(chain[0]) if not emitted[cause]), None)
             if missing is None:
                 heapq.heappush(ready, (instants[chain[0]], traces.position(chain[0]), chain))
             else:
@@ -112,7 +192,7 @@ def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[li
         woken = [chain, *waiting.pop(chain[0], [])]
         chain[0] += 1
     if waiting:
-        raise CannotCheck(_cycle(traces, [chain for chain in chains if chain[0] < chain[1]], emitted))
+        raise CannotCheck(_cycle(traces, [chain for chain in chains if chain[0] < chain[1]], emitted, before))
     return order
 
 
@@ -125,18 +205,18 @@ def _chains(traces: Traces) -> list[list[int]]:
     return chains
 
 
-def _cycle(traces: Traces, chains: list[list[int]], emitted: bytearray) -> str:
+def _cycle(traces: Traces, chains: list[list[int]], emitted: bytearray, causes: _Before) -> str:
     """Describe a cycle among the events that block progress: the next event of each node, and what it waits for."""
     import networkx as nx  # imported here because it is slow to import, and a good run never needs it
 
     graph: nx.DiGraph[int] = nx.DiGraph()
     for index, _ in chains:
-        for cause in traces.causes_of(index):
+        for cause in causes(index):
             if not emitted[cause]:
-                graph.add_edge(cause, index, why="causes")
+                graph.add_edge(cause, index, why="causes" if cause in traces.causes_of(index) else _OWN_ORDER)
                 before = next(begin for begin, end in chains if begin <= cause < end)
                 if before != cause:
-                    graph.add_edge(before, cause, why="is before, on the same node,")
+                    graph.add_edge(before, cause, why=_OWN_ORDER)
     lines = [
         f"  {traces.id(before)} {graph.edges[before, after]['why']} {traces.id(after)} ({traces.place(after)})"
         for before, after in nx.find_cycle(graph)

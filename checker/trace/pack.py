@@ -55,6 +55,7 @@ class PackedTrace:
         params: The encoded constants of this trace, by name.
         initial: The number of leading events that describe the initial state, and are not steps.
         resumed: The initial state as a TLA+ record, if the trace continues from a checkpoint. Otherwise "".
+        optional: The number of events at the end that may be taken, but need not be.
     """
 
     key: int
@@ -63,6 +64,12 @@ class PackedTrace:
     params: dict[str, int]
     initial: int
     resumed: str = ""
+    optional: int = 0
+
+    @property
+    def required(self) -> int:
+        """The number of events that a behaviour must take to fit the trace."""
+        return len(self.rows) - self.optional
 
 
 class Packer:
@@ -154,7 +161,16 @@ class Packer:
             raise self._error(indices, records, place, error) from error
         initial = initial_events(self.traces, self.manifest, indices)
         resumed = renumbered(state, self._shape, self.ordinals.tables) if state and self._shape else ""
-        return PackedTrace(key, indices, rows, self._params_of(indices, records), initial, resumed)
+        pending = self.traces.open_order.pending(indices) if self.traces.open_order else 0
+        return PackedTrace(key, indices, rows, self._params_of(indices, records), initial, resumed, pending)
+
+    def prefix(self, indices: "array[int]", count: int) -> list[int]:
+        """Return the positions of the first `count` events, and then of the later ones that may come before these.
+
+        A prefix that may also take those is accepted whenever the whole trace is.
+        """
+        count, intervals = min(count, len(indices)), self.traces.open_order
+        return [*range(count), *(intervals.open_after(indices, count) if intervals else ())]
 
     def _values(self, indices: "array[int]", records: Sequence[Record]) -> dict[str, set[Any]]:
         values: dict[str, set[Any]] = {name: set() for name in self.ordinals.known_first}

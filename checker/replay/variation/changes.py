@@ -41,10 +41,11 @@ class Change(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class Variant:
-    """A sequence of events to replay, which was made from the trace with the number `trace`."""
+    """A sequence of events to replay, which was made from the first `end` of the trace with the number `trace`."""
 
     trace: int
     events: Sequence[Event]
+    end: int = 0
 
 
 class Trial(NamedTuple):
@@ -76,7 +77,8 @@ class _Site(NamedTuple):
 class Changes:
     """The changes that apply to the traces of one run, and the trials of each. The same traces give the same trials.
 
-    `declared` returns further plausible values for a field, given the logged value.
+    `declared` returns further plausible values for a field, given the logged value. `may_swap` says, by their ids,
+    whether the log itself leaves the order of two neighbours open. To swap these would change nothing.
     """
 
     def __init__(
@@ -84,7 +86,9 @@ class Changes:
         traces: Sequence[Sequence[Event]],
         sampling: Sampling,
         declared: Callable[[Change, Any], Iterable[Any]] = lambda change, value: (),
+        may_swap: Callable[[int, int], bool] = lambda first, second: False,
     ) -> None:
+        self._may_swap = may_swap
         self._traces = traces
         self._sampling = sampling
         self._declared = declared
@@ -109,7 +113,7 @@ class Changes:
                 if original.events not in sequences and all(sequences) and sequences not in tried:
                     tried.append(sequences)
                     replayed += sum(map(len, sequences))
-                    yield Trial(original, [Variant(site.trace, each) for each in sequences])
+                    yield Trial(original, [Variant(site.trace, each, original.end) for each in sequences])
             if replayed > self._sampling.events:
                 return
 
@@ -117,7 +121,8 @@ class Changes:
         event, *following = self._traces[site.trace][site.place : site.place + 2]
         parts = [] if event.fields == {} else list(_parts(event.fields))
         shape = hash(frozenset((path, _category(value)) for path, value in parts))
-        for sort in ("drop", "repeat", "swap") if following else ("drop", "repeat"):
+        is_ordered = following and not self._may_swap(event.id, following[0].id)
+        for sort in ("drop", "repeat", "swap") if is_ordered else ("drop", "repeat"):
             self._sites[Change(event.kind, sort)][site] = following[0].kind if following and sort != "repeat" else shape
         for path, value in parts:
             if value and isinstance(value, list):
@@ -145,7 +150,7 @@ class Changes:
         """Return the part of a trace to replay for a site. Sites share such parts, as each must be replayed too."""
         events, step = self._traces[site.trace], self._sampling.following
         end = min((site.place // step + 2) * step, len(events)) if step else len(events)
-        return self._originals.setdefault((site.trace, end), Variant(site.trace, list(events[:end])))
+        return self._originals.setdefault((site.trace, end), Variant(site.trace, list(events[:end]), end))
 
     def _altered(
         self, change: Change, events: Sequence[Event], place: int, rng: random.Random
@@ -177,6 +182,10 @@ class Changes:
                 lost = sorted({*range(len(members))[: MEMBERS_MAX - 1], len(members) - 1})
                 yield [once(members, members[:at] + members[at + 1 :]) for at in lost]
             case _:
+                if change.sort == "swap":
+                    later = {
+                        at for at in later - {len(events) - 1} if not self._may_swap(events[at].id, events[at + 1].id)
+                    }
                 yield from ([_rearranged(change.sort, events, places)] for places in (later, {place}))
 
     def _plausible(self, change: Change, value: Any, rng: random.Random) -> Any:

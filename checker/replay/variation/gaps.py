@@ -28,6 +28,7 @@ GAPS: Final = {
     "swap": "The logs are accepted if events of this kind are swapped with the events that follow them.",
     "unseen": "The logs have no event of this kind.",
     "action": "No step of the accepted behaviours is a step of this action.",
+    "guess": "TLC may guess steps of this action, so nothing checks whether, when or how the program took them.",
     "guard": "No event made TLC evaluate this part of a condition.",
     "step": "At an event of this kind, the module takes a step that the spec does not allow.",
     "override": "The configuration replaces this part of the spec, so steps were compared with the replacement.",
@@ -71,7 +72,7 @@ class Findings:
         """Record the actions that were not taken, given `SpecScope.actions` of each run."""
         for name in runs[0]:
             taken = {each[name] for each in runs}
-            if True in taken or f"unseen {name}" in self.gaps:
+            if True in taken or f"unseen {name}" in self.gaps or f"guess {name}" in self.gaps:
                 continue
             if None in taken:
                 self.undecided[f"action {name}"] = "the replay does not show whether it was taken"

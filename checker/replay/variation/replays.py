@@ -47,8 +47,10 @@ class RunSubject:
         if replay.manifest.checkpoint and replay.manifest.checkpoint.reads_ahead:
             sampling = sampling._replace(following=None)
         behaviours = [replay.behaviour(key) for key in range(len(replay.traces.keys))]
+        intervals = replay.traces.open_order
+        may_swap = intervals.may_swap if intervals else lambda first, second: False
         self.changes = Changes(
-            [self._events(each) for each in _searched(replay.traces, behaviours)], sampling, self._declared
+            [self._events(each) for each in _searched(replay.traces, behaviours)], sampling, self._declared, may_swap
         )
 
     def replay(self, variants: Iterator[Variant]) -> Iterator[tuple[Variant, Result | str]]:
@@ -91,8 +93,8 @@ class RunSubject:
             raise CannotCheck(f"TLC did not finish: {outcome.error}")
         states = [each.values for each in counterexample.parse(outcome.behaviour).steps if "trace" in each.values]
         stopped = int(states[-1]["trace"]) if states else visited[-1][0]
-        # Without branching, a breadth-first search advances all traces together.
-        passed = 0 if self._replay.manifest.branching else max(reached.values()) - 1
+        # Without choices, a breadth-first search advances all traces together.
+        passed = 0 if self._replay.manifest.branching or self._replay.driver.is_search else max(reached.values()) - 1
         return accepted, {stopped} | ({number for number, cursor in reached.items() if cursor < passed} - accepted)
 
     def _events(self, indices: "array[int]") -> list[Event]:
@@ -127,10 +129,20 @@ class RunSubject:
         indices = array("l", (each.id for each in variant.events))
         try:
             records = list(map(self._record, variant.events))
-            packed = self._replay.packer.pack(variant.trace, indices, records)
+            later = self._overlapping(variant)
+            packed = self._replay.packer.pack(
+                variant.trace, indices + later, records + self._replay.packer.records(later)
+            )
         except (CannotCheck, msgspec.ValidationError):  # the manifest's own types say nothing about the spec
             return Result.VOID
+        packed.optional = max(packed.optional, len(later))
         return self._causes.result(variant.trace, indices, records) or packed
+
+    def _overlapping(self, variant: Variant) -> "array[int]":
+        """Return the events after the part of a trace from which a variant was made, which may come before its end."""
+        behaviour = self._replay.behaviour(variant.trace)
+        later = self._replay.packer.prefix(behaviour, variant.end)[variant.end :]
+        return array("l", map(behaviour.__getitem__, later))
 
     def _record(self, event: Event) -> Record:
         logged, record = self._logged[event.id]

@@ -1,0 +1,203 @@
+"""The search for a behaviour that fits a trace, if the trace leaves the order, some steps or some choices open.
+
+TLC searches depth first, and what it generates last is tried first. It takes the next event by the clock. Only if that
+fails does it guess unlogged steps, as few as possible, and only then does it take another event first. These
+alternatives wait on TLC's stack as one *deferred* state, so a trace that needs none of them costs little.
+
+A state that breaks an invariant is a dead end and not a refusal, because a later event may rule that state out.
+"""
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple, cast
+
+from checker.replay.obligations import Promise
+from checker.tla.marks import Mark
+from checker.tla.tla_value import Function, Text, Value, parse
+
+VARIABLES: Final = ("traceAt", "traceLeft", "traceAhead")
+"""The variables of the search, besides `cursor`, which is the first event that has not been taken.
+
+- `traceAt` is 0 between events, and otherwise the event that has been begun. In a deferred state it is -1 if guesses
+  before the cursor's event are next, and -2 if other events are.
+- `traceLeft` is the number of steps that may still be guessed before that event.
+- `traceAhead` has the events after the cursor that have been taken.
+"""
+PRUNING: Final = "CONSTRAINT TraceKept\n"
+CONFIG: Final = f"INIT TraceSearchInit\nNEXT TraceSearch\n{PRUNING}"
+WITHOUT_PROMISES: Final = "".join(f"CONSTANT Trace{each}Kept = TRUE\n" for each in ("Init", "State", "Step"))
+AT_FURTHEST: Final = r"""
+  LET traceIsThere == cursor = TraceRequired[trace] /\ traceAt \in {0, cursor} IN
+  IF TLCGet(9995) = 0 /\ ~traceIsThere THEN FALSE
+  ELSE IF TLCGet(9995) > 1000 THEN TraceEnd /\ FALSE
+  ELSE TLCSet(9995, TLCGet(9995) + 1) /\ traceIsThere
+"""
+"""A formula for a CONSTRAINT that is true in the states before a trace's last required event.
+
+The search of that trace ends a thousand states after the first of these.
+"""
+FURTHEST, PRUNED, _BROKEN = Mark("furthest"), Mark("pruned"), Mark("broken")
+
+# TLC's registers: 9999 is the trace that has just been accepted, 9998 its furthest cursor, 9997 the last one printed,
+# 9996 the last trace in which a promise was broken, and 9995 counts for AT_FURTHEST.
+# Below a trace's initial states lies one with the cursor 0, which is
+# reached when the search of that trace has ended.
+#
+# With open choices, a step that changes nothing is generated first, so that it is explored last. Otherwise the search
+# might take each "received a message" for a duplicate, and find out only at the end of the trace that the others never
+# arrived. The states are compared as text, because TLC cannot compare a variable whose type changes.
+_SEARCH: Final = rf"""
+TraceReset(traceR) == \A traceJ \in traceR : TLCSet(traceJ, 0)
+ASSUME TraceReset(9995..9999)
+TracePrune == IF TLCGet(9996) = trace THEN FALSE ELSE TLCSet(9996, trace) /\ ~{PRUNED.print("trace")}
+TraceKept == traceAt < 0 \/ TraceStateKept \/ TracePrune
+TraceReport ==
+    IF TLCGet(9998) = TLCGet(9997) THEN TRUE
+    ELSE TLCSet(9997, TLCGet(9998)) /\ {FURTHEST.print("trace", "TLCGet(9998)")}
+TraceEnd == TLCSet(9999, trace)
+
+TraceWindow(traceK) == TraceWindows[IF Len(TraceWindowOf[trace]) = 0 THEN 1 ELSE TraceWindowOf[trace][traceK]]
+TraceIsOpen(traceK) ==
+    /\ traceK \notin traceAhead
+    /\ \E traceW \in {{TraceWindow(traceK)}} :
+        /\ traceK - traceW[1] <= cursor
+        /\ \A traceD \in traceW[2] : traceK - traceD < cursor \/ traceK - traceD \in traceAhead
+\* These are negated, so that the earliest is generated last.
+TraceOthers ==
+    LET traceW == TraceWindow(cursor) IN
+    {{traceK \in UNION {{-traceR[2]..-traceR[1] : traceR \in traceW[4] \cup {{<<cursor + 1, cursor + traceW[3]>>}}}} :
+        TraceIsOpen(-traceK)}}
+TraceHasOthers == \E traceW \in {{TraceWindow(cursor)}} : traceW[3] > 0 \/ traceW[4] # {{}}
+RECURSIVE TraceUntaken(_)
+TraceUntaken(traceK) == IF traceK \in traceAhead THEN TraceUntaken(traceK + 1) ELSE traceK
+TraceCursor(traceK) == IF traceK > TraceRequired[trace] THEN Len(Traces[trace]) + 1 ELSE traceK
+
+TraceSearchInit ==
+    /\ trace \in 1..Len(Traces)
+    /\ traceAt \in -1..0
+    /\ cursor = IF traceAt < 0 THEN 0 ELSE TraceCursor(TraceInitial[trace] + 1)
+    /\ traceStep = <<0, 0>> /\ traceLeft = 0 /\ traceAhead = {{}}
+    /\ TraceFirst
+    /\ (traceAt < 0 \/ TraceInitKept \/ TracePrune) = TRUE
+
+TraceTake(traceK) ==
+    /\ \E e \in {{TraceEvent(traceK)}} :
+        /\ \/ e.event \in TraceChoices /\ TraceReplay(e) /\ ToString(TraceVariables') = ToString(TraceVariables)
+           \/ TraceReplay(e)
+        /\ TraceIsStepOfNext(e) = TRUE
+    /\ (traceK > TraceEnding[trace] /\ traceAt <= 0 /\ traceStep' = <<0, 0>> => TraceVariables' # TraceVariables) = TRUE
+    /\ (TraceStepKept \/ TracePrune) = TRUE
+    /\ traceLeft' = 0
+    /\ IF traceStep' # <<0, 0>> THEN traceAt' = traceK /\ UNCHANGED <<cursor, traceAhead>>
+       ELSE IF traceK > cursor THEN traceAt' = 0 /\ traceAhead' = traceAhead \cup {{traceK}} /\ UNCHANGED cursor
+       ELSE \E traceC \in {{TraceUntaken(traceK + 1)}} :
+            traceAt' = 0 /\ traceAhead' = {{traceJ \in traceAhead : traceJ > traceC}} /\ cursor' = TraceCursor(traceC)
+
+TraceMayGuess(traceK) ==
+    /\ UNCHANGED traceStep
+    /\ \E e \in {{TraceEvent(traceK)}} : TraceUnlogged(e)
+TraceGuess(traceK) ==
+    /\ TraceMayGuess(traceK)
+    /\ TraceVariables' # TraceVariables
+    /\ TraceIsGuessOfNext = TRUE
+    /\ (TraceStepKept \/ TracePrune) = TRUE
+    /\ traceAt' = traceK /\ traceLeft' = traceLeft - 1 /\ UNCHANGED <<cursor, traceAhead>>
+
+TraceDefer(traceWhat, traceGuesses) ==
+    /\ traceAt' = traceWhat /\ traceLeft' = IF traceGuesses < TraceBound THEN traceGuesses ELSE TraceBound
+    /\ UNCHANGED <<TraceVariables, traceStep, cursor, traceAhead>>
+TraceMore == IF traceLeft = 0 THEN 1 ELSE IF traceLeft < 8 THEN 2 * traceLeft ELSE TraceBound
+
+TraceSearch ==
+    /\ IF cursor = 0 THEN TraceReport /\ TraceReset(9995..9999) /\ FALSE
+       ELSE IF cursor > Len(Traces[trace]) THEN TraceEnd /\ FALSE
+       ELSE IF TLCGet(9999) = trace THEN FALSE
+       ELSE IF traceAt = 0 THEN
+            /\ IF cursor > TLCGet(9998) THEN TLCSet(9998, cursor) ELSE TRUE
+            /\ \/ IF TraceBound > 0 THEN TraceDefer(-1, 1) ELSE TraceHasOthers /\ TraceDefer(-2, 0)
+               \/ TraceTake(cursor)
+       ELSE IF traceAt > 0 THEN (traceLeft > 0 /\ TraceGuess(traceAt)) \/ TraceTake(traceAt)
+       ELSE IF traceAt = -1 THEN
+            /\ TraceReport
+            /\ \/ IF traceLeft < TraceBound /\ ENABLED TraceMayGuess(cursor) THEN TraceDefer(-1, TraceMore)
+                  ELSE TraceHasOthers /\ TraceDefer(-2, 0)
+               \/ TraceGuess(cursor)
+       ELSE /\ TraceReport
+            /\ \E traceS \in {{TraceOthers}} :
+                \/ /\ traceLeft < TraceBound
+                   /\ (\E traceK \in traceS : ENABLED TraceMayGuess(-traceK)) = TRUE
+                   /\ TraceDefer(-2, TraceMore)
+                \/ \E traceK \in traceS : IF traceLeft = 0 THEN TraceTake(-traceK) ELSE TraceGuess(-traceK)
+    /\ UNCHANGED trace
+
+\* The event to which a step of the search belongs.
+TraceStepEvent ==
+    IF traceAt' > 0 THEN traceAt'
+    ELSE IF cursor' # cursor THEN cursor ELSE CHOOSE traceK \in traceAhead' : traceK \notin traceAhead
+TraceIsLogged ==
+    \/ traceAt' = 0
+    \/ traceAt' > 0 /\ traceStep'[1] > 0 /\ <<TraceEvent(traceAt').event, traceStep'[1]>> \notin TraceRepeats
+"""
+_BREAKING: Final = r"""VARIABLE broken__
+Init__ == TraceSearchInit /\ broken__ = IF traceAt < 0 THEN <<>> ELSE {initially}
+Next__ == TraceSearch /\ broken__' = IF Len(broken__) > 0 \/ traceAt' < 0 THEN broken__ ELSE {later}
+View__ == <<TraceVariables, trace, cursor, traceStep, {variables}>>
+Report__ == cursor <= Len(Traces[trace]) \/ {report}"""
+
+
+class Broken(NamedTuple):
+    """The first promise that a behaviour breaks, with the event's position from 0, or -1 for the initial state."""
+
+    promise: Promise
+    place: int
+    state: dict[str, Value]
+
+
+def definitions(promises: Sequence[Promise]) -> str:
+    """Return the TLA+ of the search, for a generated trace module."""
+    text = "".join(f"{_name(number)} ==\n    {each.formula}\n" for number, each in enumerate(promises))
+    for name, kind in {"Init": "initial", "State": "invariant", "Step": "action"}.items():
+        own = [_name(number) for number, each in enumerate(promises) if each.kind == kind]
+        text += f"Trace{name}Kept == " + " /\\ ".join(own or ["TRUE"]) + "\n"
+    return text + _SEARCH
+
+
+def breaking(promises: Sequence[Promise], variables: Sequence[str]) -> tuple[str, str]:
+    """Return definitions and a configuration that search on after a broken promise, and print the first of a behaviour.
+
+    The configuration must be completed with the constants.
+    """
+    state = f"[{', '.join(f'{name} |-> {name}' for name in variables)}]"
+    initially, later = "", ""
+    for number, promise in enumerate(promises):
+        if promise.kind != "action":
+            initially += f"\n    IF ~{_name(number)} THEN <<{number}, 0, {state}>> ELSE"
+        if promise.kind != "initial":
+            holds = _name(number) + ("'" if promise.kind == "invariant" else "")
+            later += f"\n    IF ~({holds}) THEN <<{number}, TraceStepEvent, {state}'>> ELSE"
+    text = _BREAKING.format(
+        initially=f"{initially} <<>>",
+        later=f"{later} <<>>",
+        variables=", ".join(VARIABLES),
+        report=_BROKEN.print("trace", "broken__"),
+    )
+    return text, f"INIT Init__\nNEXT Next__\nVIEW View__\nCONSTRAINT Report__\n{WITHOUT_PROMISES}"
+
+
+def broken_in(printed: Sequence[str], promises: Sequence[Promise]) -> dict[int, Broken]:
+    """Return what a run with `breaking` has found, by the number of the trace."""
+    found = {}
+    for number, text in _BROKEN.found_in(printed):
+        match parse(text):
+            case Function(((_, int(promise)), (_, int(event)), (_, Function(fields)))):
+                state = {cast(Text, name).text: value for name, value in fields}
+                found[number] = Broken(promises[promise], event - 1, state)
+    return found
+
+
+def furthest(printed: Sequence[str]) -> dict[int, int]:
+    """Return the position, from 0, of the first event that no order has passed, by the number of the trace."""
+    return {number: int(cursor) - 1 for number, cursor in FURTHEST.found_in(printed)}
+
+
+def _name(number: int) -> str:
+    return f"TracePromise{number}"
