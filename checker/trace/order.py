@@ -13,6 +13,8 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
 
+from msgspec import UNSET
+
 from checker.errors import CannotCheck
 from checker.trace.clocks import Instant, duration, read_clocks
 from checker.trace.intervals import NEVER, Intervals, narrowed
@@ -72,6 +74,8 @@ def intervals_of(traces: Traces, manifest: Manifest) -> Intervals | None:
     records, nodes = list(map(traces.record, indices)), list(map(traces.node, indices))
     values = [lookup(record, order.field) for record in records]
     ending = [lookup(record, order.end) for record in records] if order.end else []
+    for index in (index for index, end in enumerate(ending) if end is UNSET):
+        raise CannotCheck(f"{traces.place(index)}: has no time at {order.end!r}; log null if an event has not ended")
     values += [value if end is None else end for value, end in zip(values, ending, strict=False)]
     clocks = read_clocks(values, nodes * (1 + bool(ending)), lambda index: traces.place(index % len(traces)))
     if clocks.are_vectors:

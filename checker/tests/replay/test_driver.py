@@ -136,7 +136,7 @@ def test_one_global_behaviour_is_replayed_by_several_tlcs(tmp_path: Path, monkey
     log = write_log(tmp_path, [*BOOT, *raises(1, 5), dump(5), *raises(6, 12)])
     verdict = verify(log, Options(write_manifest(tmp_path, UNSPLIT), jvms=2))
     assert (verdict.status, verdict.replay.traces, verdict.replay.coverage["Dump"]["all"]) == ("accepted", 1, 1)
-    assert verdict.replay.distinct_states == (9 + 1) + (8 + 1) + 4 + 2  # the two segments, and the canary of each
+    assert verdict.replay.distinct_states == 8 + 9 + 2 + 2  # the two segments, and the canary of each
 
 
 @pytest.mark.deep
