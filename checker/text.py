@@ -1,17 +1,19 @@
 """The one way in which the checker and the harness turn a user's file into text.
 
 A file is UTF-8, unless it begins with the byte-order mark of UTF-16. Any other bytes are an error, and so is NUL. A
-file whose name ends in `.gz` is decompressed first. Every function raises CannotCheck, with the name of the file and
-the cause, if the file cannot be read or exceeds a limit. docs/reference/text-files.md states the limits.
+file whose name ends in `.gz`, `.bz2` or `.xz` is decompressed first. Every function raises CannotCheck, with the name
+of the file and the cause, if the file cannot be read or exceeds a limit. docs/reference/text-files.md has the limits.
 """
 
+import bz2
 import gzip
 import json
+import lzma
 import re
 import tomllib
 import zlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -29,6 +31,7 @@ LINE_CHARS_MAX: Final = 16 * 2**20
 NESTING_MAX: Final = 64
 """The most brackets that may be open at once, and the most parts of a dotted key in TOML."""
 _CHUNK_BYTES: Final = 2**20
+_OPENERS: Final[Mapping[str, Callable[[Path, str], Any]]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
 
 # A string need not be closed, so that no match fails after a long search, and the cost stays linear.
 _STRING: Final = r'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+"?'
@@ -136,9 +139,11 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 def _chunks(file: Path) -> Iterator[str]:
+    if file.suffix in (".zst", ".zip"):
+        raise CannotCheck(f"{file}: only {', '.join(_OPENERS)} can be decompressed; unpack the file first")
     line = 1
     try:
-        with gzip.open(file) if file.suffix == ".gz" else file.open("rb") as opened:
+        with _OPENERS.get(file.suffix, open)(file, "rb") as opened:
             blocks = iter(partial(opened.read, _CHUNK_BYTES), b"")
             for chunk in webencodings.iter_decode(blocks, "utf-8", errors="strict")[0]:
                 if (at := chunk.find("\0")) >= 0:
@@ -153,5 +158,5 @@ def _chunks(file: Path) -> Iterator[str]:
         line += error.object[: error.start].decode(error.encoding).count("\n")
         kind = _CutCharacter if error.reason in ("unexpected end of data", "truncated data") else CannotCheck
         raise kind(f"{file}:{line}: is not {error.encoding.upper()} text; save the file as UTF-8") from error
-    except (OSError, EOFError, zlib.error) as error:
+    except (OSError, EOFError, zlib.error, lzma.LZMAError) as error:
         raise CannotCheck(f"{file}: cannot be read: {getattr(error, 'strerror', None) or error}") from error

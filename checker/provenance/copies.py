@@ -216,6 +216,8 @@ def _files(manifest: Manifest) -> Iterator[Path]:
     yield from (folder / each.model for each in manifest.refines if each.model)
     if manifest.history and manifest.history.endswith(".py"):
         yield folder / manifest.history
+    if manifest.log and manifest.log.convert:
+        yield folder / manifest.log.convert
     for library in manifest.search_path:
         yield from library.glob("*.class") if library.is_dir() else [library]
 

@@ -1,10 +1,12 @@
-"""Loads logs that were not written for the checker, as the manifest's [log] describes them: NDJSON, or OTLP spans.
+"""Loads logs that were not written for the checker, as the manifest's [log] describes them.
 
 The result is the same as that of checker/trace/load.py, and messages name the lines of the original files. Unlike
 traces, logs are held in memory, and have no sequence numbers: only the spec can notice that a line is missing.
 """
 
+import os
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -20,27 +22,38 @@ from checker.errors import CannotCheck
 from checker.operations import HISTORY_FILE
 from checker.tla.literals import INTEGER_MAX, from_text
 from checker.trace.clocks import Instant, read_clocks
+from checker.trace.conversion import converted
 from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
-from checker.trace.log_files import first_records, log_files, records_of
+from checker.trace.log_files import LogFile, log_files
+from checker.trace.log_records import LogReader, first_records, read_log
 from checker.trace.log_section import Log
 from checker.trace.manifest import EventKind, Manifest
 from checker.trace.mapping import lookup, matches
 from checker.trace.selection import Selection
 
 ONLY_NODE: Final = "system"
-TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp")
 """The node name that all events get if a log does not say which node wrote them."""
+TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp", "$time")
+RESERVED: Final = frozenset(("$file", "$folder", "$path", "$line", "$source", "$time", "$container", "$host", "$pid"))
+"""The fields that a record gets from its place and from its prefix."""
+UNCONVERTED: Final = "(log.convert)"
+"""The label under which the records that yield no event are counted."""
 
 NODES_MAX: Final = 2**16 - 1
 
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    """A record of a log. `kind` is None if it is not an event of the spec, but it can still link a chain of causes."""
+    """A record of a log. `kind` is None if it is not an event of the spec, but it can still link a chain of causes.
 
+    `path` is the part of `log` that has the record. `ordinal` counts the earlier records from the same line.
+    """
+
+    log: LogFile
     path: Path
     line: int
     record: dict[str, Any]
+    ordinal: int = 0
     node: str | int = ONLY_NODE
     kind: EventKind | None = None
     causes: list["_Entry"] = field(default_factory=list)
@@ -70,6 +83,9 @@ class _LogTraces(Traces):
             self.node_names = tuple(names[node] for node in self.nodes)
         self._positions = {entry: position for position, entry in enumerate(entries)}
         self._entries = sorted(entries, key=lambda entry: str(entry.node))
+        paths = {entry.path for entry in entries}
+        root = os.path.commonpath([os.path.normpath(path.parent.absolute()) for path in paths] or ["/"])
+        self._file_names = {path: os.path.relpath(path, root) for path in paths}
         self._add_files()
         self._add_events(manifest.split_by)
 
@@ -100,7 +116,8 @@ class _LogTraces(Traces):
         return self._entries[index].place
 
     def id(self, index: int) -> str:
-        return f"{self._entries[index].path.name}:{self._entries[index].line}"
+        entry = self._entries[index]
+        return f"{self._file_names[entry.path]}:{entry.line}" + (f"#{entry.ordinal + 1}" if entry.ordinal else "")
 
     def position(self, index: int) -> int:
         return self._positions[self._entries[index]]
@@ -126,16 +143,23 @@ def load_logs(run: Path, manifest: Manifest, more: Sequence[Path] = ()) -> Trace
     """
     log = manifest.log
     assert log is not None
-    notes: list[str] = []
     selection = Selection(manifest)
-    writers: dict[Path, set[str]] = {path: set() for path in log_files([run, *more], manifest)}
-    entries = [entry for path in writers for entry in _selected_entries(path, log, selection, notes)]
+    reader = LogReader(log, () if log.convert else selection.declared)
+    notes, named = reader.notes, _reserved_paths(manifest)
+    writers: dict[LogFile, set[str]] = {file: set() for file in log_files([run, *more], manifest)}
+    places = RESERVED if log.convert else named
+    entries = [entry for file in writers for entry in _selected_entries(file, log, reader, selection, places)]
+    if log.convert:
+        entries = _converted(entries, manifest, selection, writers)
+    for entry in entries if log.tla else ():
+        entry.record = _with_tla_values(entry.record, "", log.tla, entry.place)
     _link(entries, log, notes)
-    entries = [entry for entry in entries if _classify(entry, log, selection, writers[entry.path])]
+    entries = [entry for entry in entries if _classify(entry, log, selection, writers[entry.log])]
     if unmatched := min(selection.unmatched_filters(), default=None):
         raise CannotCheck(f"{manifest.path}: {unmatched}")
+    parts = {part: nodes for file, nodes in writers.items() for part in file.parts}
     for each in (run, *more):
-        _require_no_other_log(each, log, selection, writers)
+        _require_no_other_log(each, log, selection, parts)
     if manifest.has_default_order and manifest.order.by == "line" and len(writers) == 1:
         _require_merged([each for each in entries if each.kind])
     entries = _in_order(entries, manifest, log)
@@ -144,14 +168,14 @@ def load_logs(run: Path, manifest: Manifest, more: Sequence[Path] = ()) -> Trace
     if manifest.order.by == "line" and len(writers) > 1:
         _require_one_file_a_key(entries, manifest.split_by)
     traces = _LogTraces(manifest, entries)
-    traces.writers, traces.ignored = writers, selection.ignored
+    traces.writers, traces.ignored = parts, selection.ignored + reader.ignored
     traces.notes.extend(notes)
     return traces
 
 
 def read_records(path: Path) -> list[dict[str, Any]]:
     """Return the records of an NDJSON log. Raises CannotCheck if the file is unreadable or malformed."""
-    return [record for _, record in records_of(path, "ndjson", [])]
+    return [record for _, _, record in read_log([path], Log())]
 
 
 def kind_of(record: dict[str, Any], manifest: Manifest, place: str) -> EventKind | None:
@@ -168,16 +192,60 @@ def kind_of(record: dict[str, Any], manifest: Manifest, place: str) -> EventKind
     return selection.kind(record, selection.name(record))
 
 
-def _selected_entries(path: Path, log: Log, selection: Selection, notes: list[str]) -> Iterator[_Entry]:
-    """Yield the records of a file that `log.where` selects."""
-    for line, record in records_of(path, log.format, notes):
-        if not log.where or matches(record, log.where):
-            yield _Entry(path, line, _with_tla_values(record, "", log.tla, f"{path}:{line}") if log.tla else record)
-            continue
-        try:
-            selection.drop_filtered(record)
-        except ValueError as error:
-            raise CannotCheck(f"{path}:{line}: {error}") from error
+def _reserved_paths(manifest: Manifest) -> frozenset[str]:
+    """Return the reserved fields that a manifest names. Events get no others, which would be reported as unread."""
+    log = manifest.log
+    assert log is not None
+    paths = [log.event, log.node, log.id, log.cause, *log.where, manifest.split_by]
+    paths += msgspec.structs.astuple(manifest.order)
+    for kind in manifest.kinds.values():
+        paths += [kind.selector.join_by, *kind.selector.where, *(source.path for source in kind.sources.values())]
+    return RESERVED.intersection(str(path).rpartition(".")[2] for path in paths)
+
+
+def _selected_entries(
+    file: LogFile, log: Log, reader: LogReader, selection: Selection, reserved: frozenset[str]
+) -> Iterator[_Entry]:
+    """Yield the records of a log that `log.where` selects, with those fields of their place that are in `reserved`."""
+    for path in file.parts:
+        fields = {key: value for key, value in (file.fields() | {"$path": str(path)}).items() if key in reserved}
+        has_line, previous, ordinal = "$line" in reserved, 0, 0
+        for line, record in reader.records(path):
+            previous, ordinal = line, ordinal + 1 if line == previous else 0
+            if fields:
+                record.update(fields)
+            if has_line:
+                record["$line"] = line
+            if not log.where or matches(record, log.where):
+                yield _Entry(file, path, line, record, ordinal)
+                continue
+            try:
+                selection.drop_filtered(record)
+            except ValueError as error:
+                raise CannotCheck(f"{path}:{line}: {error}") from error
+
+
+def _converted(
+    raw: Sequence[_Entry], manifest: Manifest, selection: Selection, writers: Mapping[LogFile, set[str]]
+) -> list[_Entry]:
+    """Return the events that `log.convert` makes of the raw records, in the order in which it yields them."""
+    log, named = manifest.log, _reserved_paths(manifest)
+    assert log is not None and log.convert
+    inherited = [{key: entry.record[key] for key in named if key in entry.record} for entry in raw]
+    for entry, fields in zip(raw, inherited, strict=True):  # a node has a log even if none of its records is an event
+        if (node := fields.get(log.node) if log.node else ONLY_NODE) is not None:
+            writers[entry.log].add(str(node))
+    events, used, ordinals = [], set(), Counter[str]()
+    records, places = [entry.record for entry in raw], [entry.place for entry in raw]
+    for index, event in converted(manifest.path.parent / log.convert, records, places):
+        for key in RESERVED.intersection(event) - named:
+            del event[key]
+        source = raw[index]
+        events.append(_Entry(source.log, source.path, source.line, inherited[index] | event, ordinals[places[index]]))
+        ordinals[places[index]] += 1
+        used.add(index)
+    selection.ignored[UNCONVERTED] += len(raw) - len(used)
+    return events
 
 
 def _with_tla_values(value: object, path: str, patterns: Sequence[str], place: str) -> Any:
@@ -245,11 +313,11 @@ def _classify(entry: _Entry, log: Log, selection: Selection, writers: set[str]) 
 
 def _require_no_other_log(run: Path, log: Log, selection: Selection, writers: Mapping[Path, set[str]]) -> None:
     """Raise CannotCheck if a wildcard in `log.files` misses a file that begins with events of a further node."""
-    if not (log.node and run.is_dir() and any(wildcard in log.files for wildcard in "*?[")):
+    if log.convert or not (log.node and run.is_dir() and any(wildcard in log.files for wildcard in "*?[")):
         return
     nodes = {str(UNSET)}.union(*writers.values())
     for path in sorted({*run.glob("*"), *run.glob("*/*")} - writers.keys() - {run / HISTORY_FILE}):
-        for record in first_records(path, log.format):
+        for record in (each | LogFile(path, ()).fields() for each in first_records(path, log)):
             name, node = selection.name(record), str(lookup(record, log.node))
             if name and node not in nodes and matches(record, log.where) and selection.kind(record, name):
                 raise CannotCheck(
@@ -291,10 +359,10 @@ def _in_order(entries: list[_Entry], manifest: Manifest, log: Log) -> list[_Entr
     latest: dict[str | int, int] = {}
     for index, entry in enumerate(entries if order.by != "line" else ()):
         before = latest.get(entry.node, index)
-        if entries[before].path is not entry.path and not (instants and instants[before] <= instants[index]):
+        if entries[before].log is not entry.log and not (instants and instants[before] <= instants[index]):
             raise CannotCheck(
                 f"the node {entry.node} has events in {entries[before].path} and in {entry.path}, and their order is "
-                "not known; if the log was rotated, join its parts, oldest first, and otherwise correct log.node"
+                "not known; if the log was rotated, set log.rotated = true, and otherwise correct log.node"
             )
         latest[entry.node] = index
     return entries
@@ -302,13 +370,13 @@ def _in_order(entries: list[_Entry], manifest: Manifest, log: Log) -> list[_Entr
 
 def _require_one_file_a_key(entries: Sequence[_Entry], split_by: str | None) -> None:
     """Raise CannotCheck if the events of one key are in several files, whose lines have no common order."""
-    first: dict[str, Path] = {}
+    first: dict[str, LogFile] = {}
     for entry in (each for each in entries if each.kind):
         key = str(entry.name_at(split_by, "split_by")) if split_by else ONLY_KEY
-        if (other := first.setdefault(key, entry.path)) is not entry.path:
+        if (other := first.setdefault(key, entry.log)) is not entry.log:
             raise CannotCheck(
-                f"{other} and {entry.path} both have events, and nothing says in which order; set [order] to merge "
-                "the logs of several nodes, or join the parts of a rotated log, oldest first"
+                f"{other.path} and {entry.path} both have events, and nothing says in which order; set [order] to "
+                "merge the logs of several nodes, or log.rotated = true to join the parts of a rotated log"
             )
 
 

@@ -27,6 +27,7 @@ class Selection:
 
     Attributes:
         ignored: The number of dropped records, by their name or label.
+        declared: The names of the records that are events or parts of them.
         joined: The names of the records that become parts of other events.
     """
 
@@ -39,7 +40,7 @@ class Selection:
         for kind in manifest.kinds.values():
             for name in kind.selector.names:
                 self._kinds.setdefault(name, []).append(kind)
-        self._declared = (self._kinds.keys() | self.joined) - {""} - manifest.ignored
+        self.declared = (self._kinds.keys() | self.joined) - {""} - manifest.ignored
         self._found_paths: set[tuple[str, str]] = set()
 
     def name(self, record: dict[str, Any]) -> str:
@@ -59,11 +60,14 @@ class Selection:
 
     def drop_filtered(self, record: dict[str, Any]) -> None:
         """Drop a record that `log.where` does not select, unless it has the name of an event."""
+        if self._manifest.log and self._manifest.log.convert:  # only the conversion gives names
+            self.ignored[FILTERED] += 1
+            return
         name = self.name(record)
-        if name in self._declared:
+        if name in self.declared:
             like = name
         else:
-            like = "" if name else next((each for each in _strings(record) if each in self._declared), "")
+            like = "" if name else next((each for each in _strings(record) if each in self.declared), "")
         if like:
             path = next(path for path, wanted in self._where.items() if not matches(record, {path: wanted}))
             value = lookup(record, path)

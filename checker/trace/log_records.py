@@ -1,0 +1,200 @@
+"""Reads the records of log files, in the form that a manifest's [log] states.
+
+No form is guessed. A line that does not fit is an error, which names the key that would read it. Every line that is
+left out is counted, and a line that resembles a record is never left out as text.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice, pairwise
+from pathlib import Path
+from typing import Final
+
+from checker.errors import CannotCheck
+from checker.text import read_lines, require_shallow
+from checker.trace import otlp
+from checker.trace.log_formats import Json, Logfmt, Record, Times, after_truncation, format_of, is_truncated
+from checker.trace.log_prefixes import PREFIXES
+from checker.trace.log_section import Log
+
+SAMPLED_LINES: Final = 100
+TEXT: Final = "(text)"
+"""The label under which the lines that `log.skip_text` leaves out are counted."""
+_SYSLOG_TIME: Final = "%b %d %H:%M:%S.%f"
+
+
+def read_log(paths: Iterable[Path], log: Log) -> Iterator[tuple[Path, int, Record]]:
+    """Yield the file, the line's number and the record for each record in the files, before `where` and `convert`.
+
+    Use a `LogReader` to learn also which lines were left out. Raises CannotCheck if a line does not fit `log`.
+    """
+    reader = LogReader(log)
+    return ((path, line, record) for path in paths for line, record in reader.records(path))
+
+
+def first_records(path: Path, log: Log) -> Iterator[Record]:
+    """Yield the records in the first few lines of any file, as far as it is a log."""
+    if path.is_file():
+        with suppress(CannotCheck):
+            yield from (record for _, record in LogReader(log).records(path, SAMPLED_LINES))
+
+
+class LogReader:
+    """A reader of the log files of one run. `names` has the names of the records that are events, if they are known.
+
+    Attributes:
+        ignored: The number of lines that were left out, by a label in parentheses.
+        notes: A sentence for the verdict about each line that is, or may be, truncated.
+    """
+
+    def __init__(self, log: Log, names: Collection[str] = ()) -> None:
+        self.ignored: Counter[str] = Counter()
+        self.notes: list[str] = []
+        self._log, self._format = log, format_of(log, names)
+        self._prefix = PREFIXES[log.prefix] if log.prefix else None
+        self._skipped = [re.compile(each) for each in log.skip_lines]
+        self._times = {name: Times(form) for name, form in log.time_format.items()}
+        self._syslog_times = Times(_SYSLOG_TIME)
+
+    def records(self, path: Path, lines_max: int | None = None) -> Iterator[tuple[int, Record]]:
+        """Yield each record of a file with the number of its line. Raises CannotCheck if a line does not fit."""
+        is_plain = self._log.format == "ndjson" and not (self._prefix or self._skipped or self._times)
+        parse = self._format.parse
+        for number, (line, following) in enumerate(pairwise(_then_none(islice(read_lines(path), lines_max))), 1):
+            if not line or line.isspace():
+                continue
+            if is_plain and line[0] == "{":  # the common case, kept fast
+                require_shallow(line, path, number)
+                try:
+                    yield number, parse(line)
+                    continue
+                except ValueError:
+                    pass
+            try:
+                for record in self._records_in(line, path, number, is_last=following is None):
+                    yield number, record
+            except ValueError as error:
+                raise CannotCheck(f"{path}:{number}: {error}") from error
+
+    def _records_in(self, line: str, path: Path, number: int, is_last: bool) -> Iterator[Record]:
+        """Yield the records of a line. `is_last` says that no line feed follows. Raises ValueError if it is refused."""
+        log, prefix = self._log, self._prefix
+        if any(each.search(line) for each in self._skipped):
+            self.ignored["(log.skip_lines)"] += 1
+            return
+        fields: Record = {}
+        if prefix:
+            if prefix.loss and prefix.loss.search(line):
+                raise ValueError(f"{log.prefix} has dropped a part of the log here; record it again: {line[:160]!r}")
+            if (start := prefix.start.match(line)) is None:
+                self._skip_unprefixed(line)
+                return
+            fields, line = self._fields_of(start), line[start.end() :]
+            if not line or line.isspace():
+                return
+        if log.is_json and "{" in line:
+            require_shallow(line, path, number)
+        for parsed in self._parsed(line, f"{path}:{number}", is_last):
+            try:
+                records = list(otlp.spans(parsed)) if log.format == "otlp" else [parsed]
+            except ValueError as error:
+                raise ValueError(f"is not otlp ({error}): {line[:80]!r}") from error
+            for record in records:
+                self._rewrite_times(record)
+                yield record | fields
+
+    def _parsed(self, line: str, place: str, is_last: bool) -> list[Record]:
+        """Return the records that a line without its prefix has, or none if the line may be left out."""
+        log = self._log
+        try:
+            if line.endswith("\0"):
+                raise ValueError("it ends in the middle of a character")
+            record = self._format.parse(line)
+        except ValueError as error:
+            reason = str(error)
+        else:
+            if is_last and not log.is_json:
+                self.notes.append(f"{place}: the last line has no line feed, so it may be truncated; read as it is")
+            return [record]
+        if is_last and (is_truncated(line) if log.is_json else line.endswith("\0")):
+            self.notes.append(f"{place}: the last line is truncated, as a killed process leaves it; left out")
+            return []
+        if log.skip_truncated and (records := after_truncation(line)) is not None:
+            if len(records) < 2:
+                self.ignored["(truncated)"] += 1
+                self.notes.append(f"{place}: a record is truncated, as a killed process leaves it; left out")
+            return records
+        if log.skip_text and not self._format.resembles(line):
+            self.ignored[TEXT] += 1
+            return []
+        form = "a record" if log.format == "text" else log.format
+        raise ValueError(f"is not {form} ({reason}): {line[:80]!r}; {self._advice(line)}")
+
+    def _skip_unprefixed(self, line: str) -> None:
+        """Count a line that lacks the prefix. Raises ValueError unless it is the tool's own, or plain text."""
+        assert self._prefix is not None
+        is_text = not self._format.resembles(line)
+        if self._prefix.own.match(line) and not Json().resembles(line):
+            self.ignored[f"({self._log.prefix})"] += 1
+        elif self._log.skip_text and is_text:
+            self.ignored[TEXT] += 1
+        else:
+            other = _prefix_of(line)
+            advice = f'set log.prefix = "{other}"' if other else "correct log.prefix"
+            advice += ", or set log.skip_text = true" if is_text else ", or match the line in log.skip_lines"
+            raise ValueError(f"lacks the prefix of {self._log.prefix}: {line[:80]!r}; {advice}")
+
+    def _fields_of(self, start: re.Match[str]) -> Record:
+        fields = {f"${name}": text for name, text in start.groupdict().items() if text is not None}
+        if (time := fields.get("$time")) and time[0].isalpha():
+            try:
+                fields["$time"] = self._syslog_times.rewritten(time if "." in time else f"{time}.0")
+            except ValueError as error:
+                raise ValueError(f"{error}, as `journalctl --output short-iso-precise` does") from error
+        return fields
+
+    def _rewrite_times(self, record: Record) -> None:
+        for name in self._times.keys() & record.keys():
+            try:
+                record[name] = self._times[name].rewritten(str(record[name]))
+            except ValueError as error:
+                raise ValueError(f"{str(error)[:200]}; see log.time_format.{name}") from error
+
+    def _advice(self, line: str) -> str:
+        """Return what to do about a line that is no record of the stated format."""
+        log = self._log
+        if not log.prefix and (prefix := _prefix_of(line)):
+            rest = PREFIXES[prefix].start.sub("", line, count=1)
+            if self._format.resembles(rest) or _format_of(rest) or prefix != "kubectl":  # any program logs a time
+                return f'the line has the prefix of {prefix}, so set log.prefix = "{prefix}"'
+        if (other := _format_of(line)) and other != log.format and not (log.is_json and other == "ndjson"):
+            return f'if all records are like this one, set log.format = "{other}"'
+        if log.is_json and after_truncation(line) is not None:
+            return "if a killed process left this record unfinished, set log.skip_truncated = true"
+        if self._format.resembles(line):
+            correct = "correct log.pattern" if log.format == "text" else "repair the log"
+            return f"it may hold a record, so it is not plain text; {correct}, or match the line in log.skip_lines"
+        records = "correct log.pattern" if log.format == "text" else 'set log.format = "text" and log.pattern'
+        return f"set log.skip_text = true to leave out such lines, or {records} to read them"
+
+
+def _then_none(lines: Iterable[str]) -> Iterator[str | None]:
+    yield from lines
+    yield None
+
+
+def _prefix_of(line: str) -> str | None:
+    """Return the name of the tool whose prefix a line has, or that has written it. Only messages use this."""
+    tools = ("journald", "compose", "kubectl")  # the time of journald would pass for that of kubectl
+    return next((name for name in tools if PREFIXES[name].start.match(line) or PREFIXES[name].own.match(line)), None)
+
+
+def _format_of(line: str) -> str | None:
+    """Return the format in which a line is a record, if there is one. Only messages use this."""
+    for name, each in {"ndjson": Json(), "logfmt": Logfmt()}.items():
+        with suppress(ValueError, RecursionError):
+            if each.parse(line):
+                return name
+    return None
