@@ -46,8 +46,9 @@ def log_files(runs: Sequence[Path], manifest: Manifest) -> list[LogFile]:
     files = {path.absolute(): path for paths in matched.values() for path in paths}
     if odd := next((path for path in files.values() if not path.is_file()), None):
         raise CannotCheck(f"{odd}: is not a regular file, nor a link to one; restore the log")
+    read = frozenset(files)
     for run, paths in matched.items():
-        others = list(_other_parts(run, log.files, {path.absolute() for each in matched.values() for path in each}))
+        others = list(_other_parts(run, log.files, read))
         if others and not log.rotated:
             raise CannotCheck(
                 f"{others[0]}: looks like a rotated or compressed part of {_live_name(others[0].name)}, and would not "

@@ -30,6 +30,9 @@ class Format(Protocol):
     def resembles(self, line: str) -> bool:
         """Return whether a line that cannot be parsed may be, or may contain, a record. If not, it is plain text."""
 
+    def is_truncated(self, line: str) -> bool:
+        """Return whether a line that cannot be parsed is known to be the beginning of a record."""
+
 
 class Json:
     """One JSON object on each line."""
@@ -39,6 +42,9 @@ class Json:
     def resembles(self, line: str) -> bool:
         line = line.strip()
         return line.startswith("{") or ('":' in line and line.endswith("}")) or bool(re.search(r'\{\s*+\\?"', line))
+
+    def is_truncated(self, line: str) -> bool:
+        return _is_truncated(line)
 
 
 class Logfmt:
@@ -66,6 +72,12 @@ class Logfmt:
     def resembles(self, line: str) -> bool:
         return bool(re.search(r"(?<![^\s])[\w.@-]++=", line))
 
+    def is_truncated(self, line: str) -> bool:
+        for ending in ("=", '"', 'n"'):  # within a key, a string, or an escape
+            with suppress(ValueError):
+                return bool(self._parse(line.removesuffix("\0") + ending))
+        return False
+
 
 class Text:
     """Lines that regular expressions take apart. `names` has words that show an unmatched line to be an event's."""
@@ -86,6 +98,9 @@ class Text:
 
     def resembles(self, line: str) -> bool:
         return bool(self._names and self._names.search(line)) or any(each.search(line) for _, each in self._patterns)
+
+    def is_truncated(self, line: str) -> bool:
+        return line.endswith("\0")
 
 
 def format_of(log: Log, names: Collection[str]) -> Format:
@@ -120,7 +135,22 @@ class Times:
         return time.isoformat(timespec="microseconds")
 
 
-def is_truncated(line: str) -> bool:
+def after_truncation(line: str) -> list[Record] | None:
+    """Return the whole JSON records of a line that a killed process left unfinished, or None if it is no such line.
+
+    The next process may have appended its first record to the line. The end of `{"a": 1, "b": {"c": 2}` may be such a
+    record, or a part of the truncated one. It counts as a record only if it begins with the same key as the line.
+    """
+    is_cut = _is_truncated(line)
+    for head, record in _trailing_object(line):
+        with suppress(msgspec.DecodeError):
+            return [_decode(head), record]  # only the line feed is missing
+        if _is_truncated(head) and (not is_cut or line[len(head) :].startswith(head.partition(":")[0])):
+            return [record]
+    return [] if is_cut else None
+
+
+def _is_truncated(line: str) -> bool:
     """Return whether a line is the beginning of a JSON object. `read_lines` gives NUL for half a character."""
     line = line.removesuffix("\0")
     for ending in ("", "0"):  # a number may end too early, as in "1."
@@ -130,21 +160,6 @@ def is_truncated(line: str) -> bool:
             if "truncated" in str(error):
                 return line.lstrip()[:1] in ("{", "")
     return False
-
-
-def after_truncation(line: str) -> list[Record] | None:
-    """Return the whole JSON records of a line that a killed process left unfinished, or None if it is no such line.
-
-    The next process may have appended its first record to the line. The end of `{"a": 1, "b": {"c": 2}` may be such a
-    record, or a part of the truncated one. It counts as a record only if it begins with the same key as the line.
-    """
-    is_cut = is_truncated(line)
-    for head, record in _trailing_object(line):
-        with suppress(msgspec.DecodeError):
-            return [_decode(head), record]  # only the line feed is missing
-        if is_truncated(head) and (not is_cut or line[len(head) :].startswith(head.partition(":")[0])):
-            return [record]
-    return [] if is_cut else None
 
 
 def _trailing_object(line: str) -> Iterator[tuple[str, Record]]:

@@ -53,3 +53,5 @@ PREFIXES: Final = {
         re.compile(r"systemd-journald?\[\d+\]: (?:\[.\] )?Suppressed \d+ messages|: \[[\d.]+[BKMG] blob data\]$"),
     ),
 }
+PREFIX_FIELDS: Final = frozenset(f"${name}" for prefix in PREFIXES.values() for name in prefix.start.groupindex)
+"""The reserved fields that a record may get from a prefix."""

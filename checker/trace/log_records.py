@@ -15,7 +15,7 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.text import read_lines, require_shallow
 from checker.trace import otlp
-from checker.trace.log_formats import Json, Logfmt, Record, Times, after_truncation, format_of, is_truncated
+from checker.trace.log_formats import Json, Logfmt, Record, Times, after_truncation, format_of
 from checker.trace.log_prefixes import PREFIXES
 from checker.trace.log_section import Log
 
@@ -118,7 +118,7 @@ class LogReader:
             if is_last and not log.is_json:
                 self.notes.append(f"{place}: the last line has no line feed, so it may be truncated; read as it is")
             return [record]
-        if is_last and (is_truncated(line) if log.is_json else line.endswith("\0")):
+        if is_last and self._format.is_truncated(line):
             self.notes.append(f"{place}: the last line is truncated, as a killed process leaves it; left out")
             return []
         if log.skip_truncated and (records := after_truncation(line)) is not None:
@@ -126,7 +126,7 @@ class LogReader:
                 self.ignored["(truncated)"] += 1
                 self.notes.append(f"{place}: a record is truncated, as a killed process leaves it; left out")
             return records
-        if log.skip_text and not self._format.resembles(line):
+        if log.skip_text and self._is_text(line):
             self.ignored[TEXT] += 1
             return []
         form = "a record" if log.format == "text" else log.format
@@ -135,7 +135,7 @@ class LogReader:
     def _skip_unprefixed(self, line: str) -> None:
         """Count a line that lacks the prefix. Raises ValueError unless it is the tool's own, or plain text."""
         assert self._prefix is not None
-        is_text = not self._format.resembles(line)
+        is_text = self._is_text(line)
         if self._prefix.own.match(line) and not Json().resembles(line):
             self.ignored[f"({self._log.prefix})"] += 1
         elif self._log.skip_text and is_text:
@@ -145,6 +145,11 @@ class LogReader:
             advice = f'set log.prefix = "{other}"' if other else "correct log.prefix"
             advice += ", or set log.skip_text = true" if is_text else ", or match the line in log.skip_lines"
             raise ValueError(f"lacks the prefix of {self._log.prefix}: {line[:80]!r}; {advice}")
+
+    def _is_text(self, line: str) -> bool:
+        """Return whether a line resembles no record, not even behind a prefix, which an anchored pattern would miss."""
+        rests = (line[start.end() :] for each in PREFIXES.values() if (start := each.start.match(line)))
+        return not any(map(self._format.resembles, (line, *rests)))
 
     def _fields_of(self, start: re.Match[str]) -> Record:
         fields = {f"${name}": text for name, text in start.groupdict().items() if text is not None}
@@ -173,7 +178,7 @@ class LogReader:
             return f'if all records are like this one, set log.format = "{other}"'
         if log.is_json and after_truncation(line) is not None:
             return "if a killed process left this record unfinished, set log.skip_truncated = true"
-        if self._format.resembles(line):
+        if not self._is_text(line):
             correct = "correct log.pattern" if log.format == "text" else "repair the log"
             return f"it may hold a record, so it is not plain text; {correct}, or match the line in log.skip_lines"
         records = "correct log.pattern" if log.format == "text" else 'set log.format = "text" and log.pattern'

@@ -7,11 +7,11 @@ traces, logs are held in memory, and have no sequence numbers: only the spec can
 import os
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
-from itertools import groupby, pairwise, product
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,6 +25,7 @@ from checker.trace.clocks import Instant, read_clocks
 from checker.trace.conversion import converted
 from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
 from checker.trace.log_files import LogFile, log_files
+from checker.trace.log_prefixes import PREFIX_FIELDS
 from checker.trace.log_records import LogReader, first_records, read_log
 from checker.trace.log_section import Log
 from checker.trace.manifest import EventKind, Manifest
@@ -34,8 +35,8 @@ from checker.trace.selection import Selection
 ONLY_NODE: Final = "system"
 """The node name that all events get if a log does not say which node wrote them."""
 TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp", "$time")
-RESERVED: Final = frozenset(("$file", "$folder", "$path", "$line", "$source", "$time", "$container", "$host", "$pid"))
-"""The fields that a record gets from its place and from its prefix."""
+PLACE_FIELDS: Final = frozenset(("$file", "$folder", "$path", "$line"))
+"""The fields that a record gets from its place. An event has only those that the manifest names."""
 UNCONVERTED: Final = "(log.convert)"
 """The label under which the records that yield no event are counted."""
 
@@ -145,9 +146,8 @@ def load_logs(run: Path, manifest: Manifest, more: Sequence[Path] = ()) -> Trace
     assert log is not None
     selection = Selection(manifest)
     reader = LogReader(log, () if log.convert else selection.declared)
-    notes, named = reader.notes, _reserved_paths(manifest)
+    notes, places = reader.notes, PLACE_FIELDS if log.convert else _named_places(manifest)
     writers: dict[LogFile, set[str]] = {file: set() for file in log_files([run, *more], manifest)}
-    places = RESERVED if log.convert else named
     entries = [entry for file in writers for entry in _selected_entries(file, log, reader, selection, places)]
     if log.convert:
         entries = _converted(entries, manifest, selection, writers)
@@ -162,6 +162,8 @@ def load_logs(run: Path, manifest: Manifest, more: Sequence[Path] = ()) -> Trace
         _require_no_other_log(each, log, selection, parts)
     if manifest.has_default_order and manifest.order.by == "line" and len(writers) == 1:
         _require_merged([each for each in entries if each.kind])
+    if log.rotated:
+        _require_oldest_first(entries, manifest)
     entries = _in_order(entries, manifest, log)
     _join(entries, manifest, selection, notes)
     entries = _for_each_key(entries, manifest.split_by) if manifest.split_by else entries
@@ -192,15 +194,15 @@ def kind_of(record: dict[str, Any], manifest: Manifest, place: str) -> EventKind
     return selection.kind(record, selection.name(record))
 
 
-def _reserved_paths(manifest: Manifest) -> frozenset[str]:
-    """Return the reserved fields that a manifest names. Events get no others, which would be reported as unread."""
+def _named_places(manifest: Manifest) -> frozenset[str]:
+    """Return those of `PLACE_FIELDS` that a manifest names. Any other would be reported as an unread field."""
     log = manifest.log
     assert log is not None
     paths = [log.event, log.node, log.id, log.cause, *log.where, manifest.split_by]
     paths += msgspec.structs.astuple(manifest.order)
     for kind in manifest.kinds.values():
         paths += [kind.selector.join_by, *kind.selector.where, *(source.path for source in kind.sources.values())]
-    return RESERVED.intersection(str(path).rpartition(".")[2] for path in paths)
+    return PLACE_FIELDS.intersection(str(path).rpartition(".")[2] for path in paths)
 
 
 def _selected_entries(
@@ -229,7 +231,7 @@ def _converted(
     raw: Sequence[_Entry], manifest: Manifest, selection: Selection, writers: Mapping[LogFile, set[str]]
 ) -> list[_Entry]:
     """Return the events that `log.convert` makes of the raw records, in the order in which it yields them."""
-    log, named = manifest.log, _reserved_paths(manifest)
+    log, named = manifest.log, _named_places(manifest) | PREFIX_FIELDS
     assert log is not None and log.convert
     inherited = [{key: entry.record[key] for key in named if key in entry.record} for entry in raw]
     for entry, fields in zip(raw, inherited, strict=True):  # a node has a log even if none of its records is an event
@@ -238,7 +240,7 @@ def _converted(
     events, used, ordinals = [], set(), Counter[str]()
     records, places = [entry.record for entry in raw], [entry.place for entry in raw]
     for index, event in converted(manifest.path.parent / log.convert, records, places):
-        for key in RESERVED.intersection(event) - named:
+        for key in PLACE_FIELDS.intersection(event) - named:
             del event[key]
         source = raw[index]
         events.append(_Entry(source.log, source.path, source.line, inherited[index] | event, ordinals[places[index]]))
@@ -331,17 +333,35 @@ def _require_merged(events: Sequence[_Entry]) -> None:
     seams = [(before, after) for before, after in pairwise(events) if before.node != after.node]
     if len(seams) >= len({each.node for each in events}):
         return
-    for (before, after), path in product(seams, TIME_FIELDS):
+    for before, after in seams:
+        if path := _falling_time(before, after, TIME_FIELDS):
+            raise CannotCheck(
+                f"{after.place}: the events of {after.node} follow all those of {before.node}, but {path!r} falls "
+                f'here; set order = {{ by = "field", field = "{path}" }}, or order = {{ by = "line" }} if the lines '
+                "are in the true order"
+            )
+
+
+def _require_oldest_first(entries: Sequence[_Entry], manifest: Manifest) -> None:
+    """Raise CannotCheck if a part of a rotated log ends before the previous part begins. Some libraries count up."""
+    first, last = {each.path: each for each in reversed(entries)}, {each.path: each for each in entries}
+    for file in dict.fromkeys(each.log for each in last.values()):
+        for older, newer in pairwise(part for part in file.parts if part in first):
+            if path := _falling_time(first[older], last[newer], filter(None, [manifest.order.field, *TIME_FIELDS])):
+                raise CannotCheck(
+                    f"{newer}: by its name it is newer than {older.name}, but by {path!r} it is older; number the "
+                    "parts so that the oldest has the highest number"
+                )
+
+
+def _falling_time(before: _Entry, after: _Entry, paths: Iterable[str]) -> str | None:
+    """Return the first of the paths at which the record `after` has an earlier time than `before`, or None."""
+    for path in paths:
         with suppress(CannotCheck):  # the field is absent, or is no time
             times = read_clocks([lookup(each.record, path) for each in (before, after)], ["", ""], str).instants
             if times[0] > times[1]:
-                break
-    else:
-        return
-    raise CannotCheck(
-        f"{after.place}: the events of {after.node} follow all those of {before.node}, but {path!r} falls here; set "
-        f'order = {{ by = "field", field = "{path}" }}, or order = {{ by = "line" }} if the lines are in the true order'
-    )
+                return path
+    return None
 
 
 def _in_order(entries: list[_Entry], manifest: Manifest, log: Log) -> list[_Entry]:

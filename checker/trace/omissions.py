@@ -45,7 +45,7 @@ def require_every_node(traces: Traces, manifest: Manifest, listed: Iterable[str]
         return
     for path in (path for path, nodes in traces.writers.items() if not nodes):
         cause = "has no record" + (" that log.where selects" if manifest.log and manifest.log.where else "")
-        cause += " and log.convert turns into an event" if manifest.log and manifest.log.convert else ""
+        cause += ", or none that log.convert uses" if manifest.log and manifest.log.convert else ""
         raise CannotCheck(f"{path}: {cause}, so a node's events may be lost; restore the log, or {_IF_SILENT}")
     for source, nodes in {"run.json": listed, "an event": traces.nodes}.items():
         for reason in _without_log(traces, manifest, nodes, source):
