@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from itertools import islice, pairwise
+from itertools import chain, islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -62,7 +62,7 @@ class LogReader:
         """Yield each record of a file with the number of its line. Raises CannotCheck if a line does not fit."""
         is_plain = self._log.format == "ndjson" and not (self._prefix or self._skipped or self._times)
         parse = self._format.parse
-        for number, (line, following) in enumerate(pairwise(_then_none(islice(read_lines(path), lines_max))), 1):
+        for number, (line, following) in enumerate(pairwise(chain(islice(read_lines(path), lines_max), [None])), 1):
             if not line or line.isspace():
                 continue
             if is_plain and line[0] == "{":  # the common case, kept fast
@@ -183,11 +183,6 @@ class LogReader:
             return f"it may hold a record, so it is not plain text; {correct}, or match the line in log.skip_lines"
         records = "correct log.pattern" if log.format == "text" else 'set log.format = "text" and log.pattern'
         return f"set log.skip_text = true to leave out such lines, or {records} to read them"
-
-
-def _then_none(lines: Iterable[str]) -> Iterator[str | None]:
-    yield from lines
-    yield None
 
 
 def _prefix_of(line: str) -> str | None:

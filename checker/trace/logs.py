@@ -9,7 +9,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from itertools import groupby, pairwise
 from pathlib import Path
@@ -57,7 +57,7 @@ class _Entry:
     ordinal: int = 0
     node: str | int = ONLY_NODE
     kind: EventKind | None = None
-    causes: list["_Entry"] = field(default_factory=list)
+    causes: Sequence["_Entry"] = ()
 
     @property
     def place(self) -> str:
@@ -69,7 +69,7 @@ class _Entry:
         Raises CannotCheck if there is none. The message names `key`, the manifest's setting that gave the path.
         """
         value = lookup(self.record, path)
-        if not isinstance(value, str | int):
+        if not isinstance(value, (str, int)):
             raise CannotCheck(f"{self.place}: has no string or integer at {path!r}; correct {key} or log.where")
         return value
 
@@ -78,13 +78,13 @@ class _LogTraces(Traces):
     """The records of logs, arranged as if each node had written one trace file."""
 
     def __init__(self, manifest: Manifest, entries: Sequence[_Entry]) -> None:
-        names = {str(name): name for entry in entries for name in _nodes_of(entry, manifest)}
+        names = _nodes_of(entries, manifest)
         super().__init__(manifest, sorted(names))
         if all(isinstance(name, int) and abs(name) <= INTEGER_MAX for name in names.values()):
             self.node_names = tuple(names[node] for node in self.nodes)
         self._positions = {entry: position for position, entry in enumerate(entries)}
         self._entries = sorted(entries, key=lambda entry: str(entry.node))
-        paths = {entry.path for entry in entries}
+        paths = {path for file in {entry.log for entry in entries} for path in file.parts}
         root = os.path.commonpath([os.path.normpath(path.parent.absolute()) for path in paths] or ["/"])
         self._file_names = {path: os.path.relpath(path, root) for path in paths}
         self._add_files()
@@ -100,16 +100,17 @@ class _LogTraces(Traces):
 
     def _add_events(self, split_by: str | None) -> None:
         indices = {entry: index for index, entry in enumerate(self._entries)}
-        keys: dict[str, int] = {}
+        kinds, keys = {name: number for number, name in enumerate(self.kinds)}, dict[str, int]()
         for entry in self._entries:
             if entry.kind is None:
                 self.kind.append(0)  # the ignored kinds come first
                 self.key.append(NO_KEY)
             else:
                 key = str(entry.name_at(split_by, "split_by")) if split_by else ONLY_KEY
-                self.kind.append(self.kinds.index(entry.kind.name))
+                self.kind.append(kinds[entry.kind.name])
                 self.key.append(keys.setdefault(key, len(keys)))
-            self.causes.extend(indices[cause] for cause in entry.causes)
+            if entry.causes:
+                self.causes.extend(indices[cause] for cause in entry.causes)
             self.cause_first.append(len(self.causes))
         self.keys.extend(keys)
 
@@ -280,9 +281,10 @@ def _link(entries: Sequence[_Entry], log: Log, notes: list[str]) -> None:
             raise CannotCheck(f"{entry.place}: has the id {name!r}, and so has {by_id[str(name)].place}")
     missing = 0
     for entry in entries:
+        entry.causes = causes = list[_Entry]()
         for name in dict.fromkeys(map(str, _listed(lookup(entry.record, log.cause)))):
             if name in by_id:
-                entry.causes.append(by_id[name])
+                causes.append(by_id[name])
             elif log.format == "otlp":
                 missing += 1
             else:
@@ -428,7 +430,7 @@ def _join(entries: Sequence[_Entry], manifest: Manifest, selection: Selection, n
 
     waiting: dict[tuple[str, str | int], _Entry] = {}
     unused = 0
-    for entry in entries:
+    for entry in entries if join_by else ():
         if entry.kind is None and (name := selection.name(entry.record)) in join_by:
             waiting[group(entry, name)] = entry
             unused += 1
@@ -483,15 +485,26 @@ def _for_each_key(entries: list[_Entry], split_by: str) -> list[_Entry]:
     return expanded
 
 
-def _nodes_of(entry: _Entry, manifest: Manifest) -> Iterator[str | int]:
-    """Yield an event's own node, and the nodes that its fields name, which may have logged nothing themselves."""
-    if entry.kind is None:
-        return
-    yield entry.node
-    for name, source in entry.kind.sources.items():
-        if manifest.domains[source.domain].type in ("node", "set"):
-            named = _listed(lookup(entry.record, source.path or name))
-            yield from (node for node in named if isinstance(node, str | int))
+def _nodes_of(entries: Sequence[_Entry], manifest: Manifest) -> dict[str, str | int]:
+    """Return the events' own nodes, and those that their fields name, which may have logged nothing, by their text."""
+    paths = {
+        kind.name: [
+            source.path or name
+            for name, source in kind.sources.items()
+            if manifest.domains[source.domain].type in ("node", "set")
+        ]
+        for kind in manifest.kinds.values()
+    }
+    nodes: dict[str, str | int] = {}
+    for entry in entries:
+        if entry.kind is None:
+            continue
+        nodes[str(entry.node)] = entry.node
+        for path in paths[entry.kind.name]:
+            for node in _listed(lookup(entry.record, path)):
+                if isinstance(node, (str, int)):
+                    nodes[str(node)] = node
+    return nodes
 
 
 def _listed(value: object) -> list[object]:

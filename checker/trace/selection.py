@@ -46,7 +46,7 @@ class Selection:
     def name(self, record: dict[str, Any]) -> str:
         """Return the name of a record, or "" if it has none."""
         name = lookup(record, self._name_path)
-        return str(name) if isinstance(name, str | int) else ""
+        return str(name) if isinstance(name, (str, int)) else ""
 
     def kind(self, record: dict[str, Any], name: str) -> EventKind | None:
         """Return the first kind that selects a record with this name, or None."""
