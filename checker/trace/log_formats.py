@@ -1,7 +1,7 @@
 """Turns the text of one line into records, in each format of [log]. Nothing here reads a file or drops a line."""
 
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Final, Protocol
@@ -70,7 +70,7 @@ class Logfmt:
         return record
 
     def resembles(self, line: str) -> bool:
-        return bool(re.search(r"(?<![^\s])[\w.@-]++=", line))
+        return bool(re.search(r"(?<![^\s])[\w.@-]++=", line)) or Json().resembles(line)
 
     def is_truncated(self, line: str) -> bool:
         for ending in ("=", '"', 'n"'):  # within a key, a string, or an escape
@@ -97,7 +97,9 @@ class Text:
         raise ValueError("no log.pattern matches the whole line")
 
     def resembles(self, line: str) -> bool:
-        return bool(self._names and self._names.search(line)) or any(each.search(line) for _, each in self._patterns)
+        if not self._patterns or (self._names and self._names.search(line)):
+            return True
+        return any(pattern.search(line) for _, pattern in self._patterns)
 
     def is_truncated(self, line: str) -> bool:
         return line.endswith("\0")
@@ -135,18 +137,20 @@ class Times:
         return time.isoformat(timespec="microseconds")
 
 
-def after_truncation(line: str) -> list[Record] | None:
+def after_truncation(line: str) -> list[str] | None:
     """Return the whole JSON records of a line that a killed process left unfinished, or None if it is no such line.
 
     The next process may have appended its first record to the line. The end of `{"a": 1, "b": {"c": 2}` may be such a
     record, or a part of the truncated one. It counts as a record only if it begins with the same key as the line.
     """
     is_cut = _is_truncated(line)
-    for head, record in _trailing_object(line):
+    if tail := _trailing_object(line):
+        head = line.removesuffix(tail)
         with suppress(msgspec.DecodeError):
-            return [_decode(head), record]  # only the line feed is missing
-        if _is_truncated(head) and (not is_cut or line[len(head) :].startswith(head.partition(":")[0])):
-            return [record]
+            _decode(head)
+            return [head, tail]  # only the line feed is missing
+        if _is_truncated(head) and (not is_cut or tail.startswith(head.partition(":")[0])):
+            return [tail]
     return [] if is_cut else None
 
 
@@ -162,16 +166,14 @@ def _is_truncated(line: str) -> bool:
     return False
 
 
-def _trailing_object(line: str) -> Iterator[tuple[str, Record]]:
-    """Yield the JSON object at the end of a line with the text before it, if there are both."""
+def _trailing_object(line: str) -> str:
+    """Return the JSON object at the end of a line if other text precedes it, and otherwise ""."""
     encoded = memoryview(line.encode())  # slices are not copied, so the cost stays linear
     for start in re.finditer(rb'(?<=.)\{(?= ?")', encoded):
-        try:
-            record = _decode(encoded[start.start() :])
-        except (msgspec.DecodeError, RecursionError):
-            continue
-        yield str(encoded[: start.start()], "utf-8"), record
-        return
+        with suppress(msgspec.DecodeError, RecursionError):
+            _decode(encoded[start.start() :])
+            return str(encoded[start.start() :], "utf-8")
+    return ""
 
 
 def _typed(text: str) -> str | int | float | bool:

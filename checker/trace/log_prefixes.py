@@ -47,7 +47,7 @@ PREFIXES: Final = {
     "journald": Prefix(
         re.compile(
             rf"{_ESCAPES}(?P<time>{_RFC_3339}|[A-Z][a-z]{{2}} [ \d]\d \d\d:\d\d:\d\d(?:\.\d{{6}})?) "
-            r"(?:(?P<host>[^ \[]++)(?<!:) )?(?P<source>[^ \[:]++)(?:\[(?P<pid>\d++)\])?:(?: |$)"
+            r"(?:(?P<host>[\w.-]++) )?(?P<source>[\w./@()+-]++)(?:\[(?P<pid>\d++)\])?:(?: |$)"
         ),
         re.compile(r"-- (?:Boot \w+|Reboot|No entries|(?:Logs begin|Journal begins) at .*) --$|-- cursor: "),
         re.compile(r"systemd-journald?\[\d+\]: (?:\[.\] )?Suppressed \d+ messages|: \[[\d.]+[BKMG] blob data\]$"),

@@ -96,7 +96,7 @@ class LogReader:
                 return
         if log.is_json and "{" in line:
             require_shallow(line, path, number)
-        for parsed in self._parsed(line, f"{path}:{number}", is_last):
+        for parsed in self._parsed(line, path, number, is_last):
             try:
                 records = list(otlp.spans(parsed)) if log.format == "otlp" else [parsed]
             except ValueError as error:
@@ -105,9 +105,9 @@ class LogReader:
                 self._rewrite_times(record)
                 yield record | fields
 
-    def _parsed(self, line: str, place: str, is_last: bool) -> list[Record]:
+    def _parsed(self, line: str, path: Path, number: int, is_last: bool) -> list[Record]:
         """Return the records that a line without its prefix has, or none if the line may be left out."""
-        log = self._log
+        log, place = self._log, f"{path}:{number}"
         try:
             if line.endswith("\0"):
                 raise ValueError("it ends in the middle of a character")
@@ -125,7 +125,9 @@ class LogReader:
             if len(records) < 2:
                 self.ignored["(truncated)"] += 1
                 self.notes.append(f"{place}: a record is truncated, as a killed process leaves it; left out")
-            return records
+            for each in records:
+                require_shallow(each, path, number)
+            return list(map(self._format.parse, records))
         if log.skip_text and self._is_text(line):
             self.ignored[TEXT] += 1
             return []
@@ -193,8 +195,8 @@ def _prefix_of(line: str) -> str | None:
 
 def _format_of(line: str) -> str | None:
     """Return the format in which a line is a record, if there is one. Only messages use this."""
-    for name, each in {"ndjson": Json(), "logfmt": Logfmt()}.items():
+    for name, parse in {"ndjson": Json().parse, "logfmt": Logfmt().parse}.items():
         with suppress(ValueError, RecursionError):
-            if each.parse(line):
+            if parse(line):
                 return name
     return None

@@ -92,7 +92,8 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 yield f"log.time_format.{name}: is no format of Python's strptime: {error}"
 
     def _expression_errors(self) -> Iterator[str]:
-        for key, expressions in {"pattern": self.patterns(), "skip_lines": [("", x) for x in self.skip_lines]}.items():
+        skipped: list[tuple[str | None, str]] = [("", each) for each in self.skip_lines]
+        for key, expressions in {"pattern": self.patterns(), "skip_lines": skipped}.items():
             for name, expression in expressions:
                 try:
                     groups = re.compile(expression).groupindex
