@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from datetime import datetime, timedelta
+from itertools import product
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -89,8 +90,8 @@ class Text:
         self.parse: Callable[[str], Record] = self._parse if self._patterns else lambda line: {"text": line}
 
     def _parse(self, line: str) -> Record:
-        for name, pattern in self._patterns:
-            if found := pattern.fullmatch(line):
+        for (name, pattern), spelling in product(self._patterns, dict.fromkeys((line, line.rstrip()))):
+            if found := pattern.fullmatch(spelling):
                 groups = ((key, text) for key, text in found.groupdict().items() if text is not None)
                 record = {key: text if key in self._strings else _typed(text) for key, text in groups}
                 return record if name is None else record | {self._name_path: name}

@@ -22,6 +22,7 @@ from checker.trace.log_section import Log
 SAMPLED_LINES: Final = 100
 TEXT: Final = "(text)"
 """The label under which the lines that `log.skip_text` leaves out are counted."""
+_COLOUR: Final = re.compile(r"\x1b\[[\d;]*+m")
 _SYSLOG_TIME: Final = "%b %d %H:%M:%S.%f"
 
 
@@ -92,10 +93,12 @@ class LogReader:
                 self._skip_unprefixed(line)
                 return
             fields, line = self._fields_of(start), line[start.end() :]
-            if not line or line.isspace():
-                return
-        if log.is_json and "{" in line:
+        if log.is_json:
             require_shallow(line, path, number)
+        else:
+            line = _COLOUR.sub("", line)
+        if not line or line.isspace():
+            return
         for parsed in self._parsed(line, path, number, is_last):
             try:
                 records = list(otlp.spans(parsed)) if log.format == "otlp" else [parsed]

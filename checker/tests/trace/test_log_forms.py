@@ -85,6 +85,7 @@ def test_a_prefix_becomes_fields_and_is_suggested_if_unstated(
         ),
         (LOGFMT + 'strings = ["a"]', "a=1.10 b=2", {"a": "1.10", "b": 2}),
         (TEXT, " any 1 ", {"text": " any 1 "}),
+        (WORDS, "\x1b[1;32mTake\x1b[0m k=1 ", {"event": "Take", "k": 1}),
         (WORDS, "Take k=12", {"event": "Take", "k": 12}),
         (WORDS + 'strings = ["k"]', "Take k=12", {"event": "Take", "k": "12"}),
         (TEXT + "pattern = ['(?P<a>x)', '(?P<b>x.)(?P<c>z)?', '(?P<d>.*)']", "xy", {"b": "xy"}),
