@@ -73,6 +73,7 @@ class Options:
         varies_fields: Whether to try the logged fields with other values, if the manifest asks for that.
         specs: The request for the run's own copies of its specs, or for the current ones. Without it and without
             `manifest`, a run that has recorded other specs than the current ones gets no verdict.
+        is_for_harness: Whether the caller checks the run's history and the problems in its run.json by itself.
     """
 
     manifest: Path | None = None
@@ -90,6 +91,7 @@ class Options:
     session: Session | None = None
     varies_fields: bool = True
     specs: WhichSpecs | None = None
+    is_for_harness: bool = False
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
@@ -241,6 +243,8 @@ class _Verification:
 
     def _read_run_file(self, manifest: Manifest) -> None:
         run = self._run_file = RunFile.read(self._run_dir)
+        if self._options.is_for_harness:
+            run = self._run_file = RunFile(run.id, history_checked_by="the workload's model")
         if manifest.log is None and not (self._run_dir / "run.json").is_file():
             self._notes.append(
                 "there is no run.json, so nothing shows that the records are complete, or how the run ended"

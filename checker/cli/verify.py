@@ -116,6 +116,7 @@ def verify_command(
         Path | None,
         typer.Option(metavar="FILE", help="Continue from the state that --checkpoint saved for the previous piece."),
     ] = None,
+    is_for_harness: Annotated[bool, typer.Option("--for-harness", hidden=True)] = False,
 ) -> None:
     """Check a run's traces and history against a spec.
 
@@ -146,7 +147,7 @@ def verify_command(
     options = Options(
         manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, search_path, since_ms, resume, checkpoint, more_dirs
     )
-    options = dataclasses.replace(options, specs=specs)
+    options = dataclasses.replace(options, specs=specs, is_for_harness=is_for_harness)
     if trace_module:
         refuse_options({"specs": specs, "record": records or None}, "does not apply to --trace-module")
         of_runs = {"manifest": manifest, "seed-order": seed_order, "cluster": cluster, "since-ms": since_ms}

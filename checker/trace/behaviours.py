@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.operations import HISTORY_FILE
 from checker.trace.intervals import Window
 from checker.trace.load import EVERY_KEY, NO_KEY, Traces, load
 from checker.trace.logs import load_logs
@@ -42,11 +43,19 @@ def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -
 
     `more_dirs` has further logs, or folders of them. Raises CannotCheck if the files are missing or malformed.
     """
+    run = run if manifest.log is None else _folder_of_logs(run, manifest.log.files)
     traces = (load if manifest.log is None else load_logs)(run, manifest, more_dirs)
     traces.intervals = intervals_of(traces, manifest)
     traces.absent = absent_fields(traces, manifest)
     traces.notes.extend(f"no event has the field {path!r}" for path in traces.absent)
     return traces
+
+
+def _folder_of_logs(run: Path, pattern: str) -> Path:
+    """Return `run`, or the folder `traces` of a recorded run if only that has files that match the pattern."""
+    if (run / "run.json").is_file() and set(run.glob(pattern)) <= {run / HISTORY_FILE}:
+        return run / "traces" if any((run / "traces").glob(pattern)) else run
+    return run
 
 
 def behaviours_of(traces: Traces, manifest: Manifest, seed: int | None = None) -> list["array[int]"]:
