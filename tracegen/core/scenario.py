@@ -160,4 +160,9 @@ def followable_manifest(path: Path | None) -> manifests.Manifest:
         raise HarnessError(str(error)) from None
     if manifest.log and manifest.log.format == "otlp":
         raise HarnessError(f"{path}: a fault cannot wait for OTLP spans, which are exported late; log events as ndjson")
+    if manifest.log and manifest.log.files.startswith("logs/"):
+        raise HarnessError(
+            f"{path}: a fault cannot wait for events of raw logs, which are read after the run; convert the lines "
+            "with the plug-in's method `event`, and remove log.files"
+        )
     return manifest

@@ -501,11 +501,17 @@ class System:
     def event(self, node: Node, line: str) -> Mapping[str, object] | None:
         """Convert one line of a node's log to a trace event (a JSON object), or return None if it has no event.
 
-        If `manifest` is set, the harness calls this after the run for each complete line, without its newline. Nodes
-        that write their events to `node.traces` do not need it. If faults wait for events, each line is also converted
-        during the run, so the method must then be quick and keep no state.
+        If `manifest` is set, the harness calls this for each complete line, without its newline, whenever it checks
+        the run. The method is not needed if the manifest reads the logs itself, or if the nodes write their events to
+        `node.traces`. If faults wait for events, each line is also converted during the run, so the method must then
+        be quick and keep no state.
         """
         return None
+
+    @property
+    def converts_logs(self) -> bool:
+        """Whether the plug-in has a manifest, and its own method `event`."""
+        return self.manifest is not None and getattr(self.event, "__func__", None) is not System.event
 
     def own_faults(self) -> Mapping[str, Callable[[Control], str]]:
         """Return the plug-in's own faults, as functions by name. `faults` and scenarios may use these names.

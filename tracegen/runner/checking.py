@@ -1,13 +1,12 @@
 """Runs the checkers of a run, and has the usual ones: a model for the history, and `checker verify` for traces."""
 
 import asyncio
-import shutil
 import signal
 import sys
+import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -18,9 +17,7 @@ from checker.errors import CannotCheck
 from checker.history import check_history, find_model, read_history
 from checker.known import KnownFinding, tolerating
 from checker.provenance.choice import WhichSpecs
-from checker.provenance.copies import COPIES_FILE
 from checker.report import rechecked_folder, write_reports
-from checker.run_file import RUN_FORMAT, RunFile
 from checker.session import Session
 from checker.verdict import TRACE, Check, Setup, Verdict, run_check
 from tracegen.core.calling import call
@@ -28,8 +25,9 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted, redacted_verdict
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
-from tracegen.core.system import Generator, Node, System
+from tracegen.core.system import Generator, System
 from tracegen.core.workload import Checker
+from tracegen.runner.conversion import convert_logs
 from tracegen.runner.logs import with_logs
 from tracegen.runner.report import read_faults, read_report
 
@@ -37,8 +35,6 @@ TIMEOUT_S: Final = 900.0
 TLC_S: Final = 600
 """The checker's timeout for each run of TLC. It is below `TIMEOUT_S`, so that the checker can report it."""
 STOP_S: Final = 10.0
-TRACES_VIEW: Final = "spec"
-"""The folder in a plug-in's run that presents its traces to the checker as a run of their own."""
 
 
 async def check(
@@ -114,43 +110,24 @@ def plugin_checkers(
 
 
 async def _check_events(system: System, session: Session | None, run_paths: RunPaths) -> Verdict:
-    """Check what the nodes have traced or logged, in a view of the run that has only the traces."""
-    view, manifest = RunPaths(run_paths.root / TRACES_VIEW), str(system.folder / str(system.manifest))
+    """Check what the nodes have traced or logged. The lines that `System.event` converts are converted anew."""
+    manifest = system.folder / str(system.manifest)
     try:
-        for node in system.cluster.values():
-            await call(_extract_events, system, node)
-        shutil.rmtree(view.root, ignore_errors=True)
-        view.root.mkdir()
-        view.traces.symlink_to(Path("..") / run_paths.traces.name)
-        for file in run_paths.traces.iterdir():  # a manifest with `[log]` looks for its files here
-            (view.root / file.name).symlink_to(file.relative_to(run_paths.root))
-        if (recorded := RunFile.read(run_paths.root)).specs:
-            (view.root / COPIES_FILE).symlink_to(Path("..") / COPIES_FILE)
-        with view.run.open("xb") as described:
-            fields = {"id": run_paths.root.name, "manifest": manifest, "traces_only": True}
-            fields |= {"schema": RUN_FORMAT, "release": recorded.release, "specs": recorded.specs}
-            described.write(msgspec.json.encode(fields | {"history_checked_by": "the workload's model"}))
+        notes = await call(convert_logs, system, run_paths, timeout_s=TIMEOUT_S)
         if session is None:
-            return await verify(view, "--manifest", manifest)
-        options = in_process.Options(Path(manifest), timeout_s=TLC_S, session=session, varies_fields=False)
-        try:
-            return await call(in_process.verify, view.root, options, timeout_s=TIMEOUT_S)
-        finally:
-            session.tool.stop()
-    except HarnessError as error:
+            with tempfile.TemporaryDirectory() as unused:  # the reports are written once all checkers have run
+                verdict = await verify(run_paths, f"--manifest={manifest}", "--for-harness", f"--out={unused}")
+        else:
+            options = in_process.Options(
+                manifest, timeout_s=TLC_S, session=session, varies_fields=False, is_for_harness=True
+            )
+            try:
+                verdict = await call(in_process.verify, run_paths.root, options, timeout_s=TIMEOUT_S)
+            finally:
+                session.tool.stop()
+    except (CannotCheck, HarnessError) as error:
         return Verdict(checks=[Check(TRACE, reasons=[redacted(str(error), system.options)])])
-
-
-def _extract_events(system: System, node: Node) -> None:
-    """Write the events in a node's log, if there are any, to a trace of its own."""
-    if not node.log.exists():
-        return
-    with node.log.open(encoding="utf-8", errors="surrogateescape") as log:
-        found = (system.event(node, line[:-1]) for line in log if line.endswith("\n"))  # a kill may cut the last short
-        lines = [msgspec.json.encode(event) + b"\n" for event in found if event is not None]
-    if lines:
-        with (node.traces / f"{node.name}.ndjson").open("ab") as trace:
-            trace.writelines(lines)
+    return replace(verdict, recorded_status=None).extended(notes=notes)
 
 
 async def verify(run_paths: RunPaths, *options: str) -> Verdict:

@@ -16,11 +16,21 @@ from checker.scope import counted
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths
+from tracegen.core.system import Address
 
 OPERATIONS_MIN: Final = 50
 OVERLAPPING_MIN: Final = 50
 """The minimum number of operations during a fault. Where thousands of small runs count together, one is enough."""
 PROBLEMS_SHOWN: Final = 5
+
+
+class RecordedNode(msgspec.Struct, frozen=True):
+    """The number and the addresses that a plug-in's `Node` had in a run."""
+
+    number: int
+    listen: dict[str, Address]
+    advertised: dict[str, Address]
+    routes: dict[str, Address]
 
 
 class RunReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,6 +52,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
         served_until_us: The last time at which a system that has not recovered was seen to serve.
         injected: The faults that took effect on real nodes, as entries of `[[faults]]` with their actual times and
             targets. A fault at a trace event keeps its trigger, and is moved to a slightly earlier time.
+        cluster: The nodes of a plug-in that has the method `event`, so that their logs can be converted again.
     """
 
     id: str
@@ -76,6 +87,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     served_until_us: int | None = None
     command: str = ""
     injected: list[dict[str, Any]] = []
+    cluster: dict[str, RecordedNode] = {}
 
 
 def command_line(arguments: Sequence[str], options: Mapping[str, str]) -> str:

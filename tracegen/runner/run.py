@@ -35,6 +35,7 @@ from tracegen.core.workload import RunContext, Suite, Workload
 from tracegen.faults.registry import fault_table
 from tracegen.runner.backends import check_backend, cluster_on, default_backend
 from tracegen.runner.checking import check, plugin_checkers
+from tracegen.runner.conversion import keep_own_traces, recorded_nodes
 from tracegen.runner.logs import LogSampler
 from tracegen.runner.report import RunReport, command_line
 from tracegen.runner.scenario_file import to_toml
@@ -162,6 +163,7 @@ async def execute(
         execution = _Execution(system, scenario, context, workloads(context), backend)
         await execution.all_stages()
     report = execution.report()
+    keep_own_traces(report, run_paths)
     run_paths.scenario.write_text(to_toml(scenario), encoding="utf-8")
     own = system.folder / system.manifest if system.manifest and not report.manifest else None
     write_run_file(run_paths.root, report, own)
@@ -311,6 +313,7 @@ class _Execution:
             versions=self._versions | self._cluster.versions(),
             command=command_line(sys.argv, options),
             injected=list(map(fault_table, self._schedule.injected)),
+            cluster=recorded_nodes(self._system),
         )
         for workload in self._workloads:
             report = replace(report, **workload.report_fields())

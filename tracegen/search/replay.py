@@ -19,7 +19,7 @@ from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
-from tracegen.runner.checking import TRACES_VIEW, check, save, verify
+from tracegen.runner.checking import check, save, verify
 from tracegen.runner.report import read_report
 from tracegen.runner.run import run, suite_of
 from tracegen.systems.loading import DEFAULT, load, scenario_for, system_named_in
@@ -60,7 +60,7 @@ def runs_below(paths: list[Path]) -> list[RunPaths]:
         inside = [path] if (path / "run.json").is_file() else sorted(file.parent for file in path.rglob("run.json"))
         if not inside:
             raise HarnessError(f"{path} is not the directory of a run, nor are there any in it")
-        found += [RunPaths(run) for run in inside if not (run.name == TRACES_VIEW and run.parent in inside)]
+        found += [RunPaths(run) for run in inside if run.parent not in inside]  # release 1.0 put a run.json in RUN/spec
     for run_paths in found:
         require_known_formats(run_paths.root)
     return found

@@ -182,6 +182,10 @@ class DeclaredSystem(System):
                     raise HarnessError(f"{node.log}: the event {text!r} is not a JSON object: {error}") from None
         return None
 
+    @property
+    def converts_logs(self) -> bool:
+        return super().converts_logs and (bool(self.declared.events) or type(self).event is not DeclaredSystem.event)
+
     def own_faults(self) -> Mapping[str, Callable[[Control], str]]:
         return {name: partial(self._inject, fault) for name, fault in self.declared.own_faults.items()}
 
