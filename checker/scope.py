@@ -182,8 +182,8 @@ class Scope(msgspec.Struct, frozen=True):
         """Yield a sentence for each gap in what TLC has checked. Only `lines` lists unconstrained fields."""
         yield from (limit for spec in self.specs for limit in spec.limits())
 
-    def unmet(self, required: Iterable[str]) -> Iterator[str]:
-        """Yield a reason for each required action that the run is not known to have taken.
+    def unmet(self, required: Iterable[str], subject: str = "the run") -> Iterator[str]:
+        """Yield a reason for each required action that `subject`, such as a run, is not known to have taken.
 
         A name means the action of every spec that has it. `SPEC.NAME` means that of one spec.
         """
@@ -194,9 +194,11 @@ class Scope(msgspec.Struct, frozen=True):
                 known = listed([action for spec in self.specs for action in spec.actions]) or "none were counted"
                 yield f"the required action {name} is not among the actions of the replayed specs ({known})"
             elif False in found:
-                yield f"the run never took the required action {name}; make the test cause it, and log its event"
+                yield f"{subject} never took the required action {name}; make the test cause it, and log its event"
             elif None in found:
-                yield f"it is not known whether the run took the required action {name}; give it its own kind of event"
+                yield (
+                    f"it is not known whether {subject} took the required action {name}; give it its own kind of event"
+                )
 
     def claim(self, specs: str) -> str:
         """Return what a replay without a refusal proves. `specs` names the specs, in words."""

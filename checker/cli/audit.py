@@ -21,17 +21,21 @@ from checker.cli.options import (
     Verbose,
     refuse_options,
 )
+from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.provenance.choice import WhichSpecs
 from checker.replay.variation.gaps import read_waivers
 from checker.report import echo_verdict, folder_for, write_reports
 from checker.terminal import echo_json
 from checker.trace_module.check import ModuleOptions
+from checker.verdict import recorded_verdict
 from checker.verify import Options
 
 
 def audit_command(
-    paths: Annotated[list[Path], typer.Argument(metavar="PATH", help="Run directories or logs that are accepted.")],
+    paths: Annotated[
+        list[Path], typer.Argument(metavar="PATH", help="Accepted runs or logs, or a search that has kept its runs.")
+    ],
     manifest: ManifestFile = None,
     trace_module: TraceModuleFile = None,
     waivers: Annotated[
@@ -88,6 +92,7 @@ def audit_command(
                 },
                 "needs --trace-module",
             )
+            paths = [run for path in paths for run in _runs_in(path)]
             verdict = audit_runs(paths, waived, options, progress.notify)
     if out is not None:
         write_reports(verdict, paths[0], folder_for(verdict, out))
@@ -96,3 +101,13 @@ def audit_command(
     else:
         echo_verdict(verdict, is_verbose=is_verbose)
     raise typer.Exit(verdict.exit_code)
+
+
+def _runs_in(path: Path) -> list[Path]:
+    """Return the accepted runs in the directory of a search, or else `path` itself."""
+    if not (path / "search.json").is_file():
+        return [path]
+    verdicts = {run: recorded_verdict(run) for run in sorted(path.iterdir())}
+    if accepted := [run for run, verdict in verdicts.items() if verdict.status == "accepted" and not verdict.known]:
+        return accepted
+    raise CannotCheck(f"{path}: this search has kept no accepted run; give --keep to `tracegen search`")

@@ -29,11 +29,13 @@ from checker.modelcheck.model import (
 )
 from checker.modelcheck.results import LongRunRecorder
 from checker.progress import Progress
+from checker.report import as_junit
 from checker.report.counterexample import as_html
 from checker.scope import Scope
 from checker.terminal import Terminal, echo_json
 from checker.tla import counterexample, tlc
-from checker.untrusted import replace_file
+from checker.untrusted import replace_file, require_no_link
+from checker.verdict import Anomaly, Check, Verdict
 
 SPECS = resources.specs()
 REPORTS = Path("runs/models")
@@ -86,6 +88,9 @@ def model_command(
         bool, typer.Option("--plain-picks", help="With --itf, write the arguments of actions as a map, for itf-py.")
     ] = False,
     as_json: AsJson = False,
+    junit: Annotated[
+        Path | None, typer.Option("--junit", metavar="FILE", help="Write a JUnit report to this file.")
+    ] = None,
     tlc_jar: TlcJar = None,
 ) -> None:
     """Model-check a module, or a spec and its mutants.
@@ -98,9 +103,9 @@ def model_command(
     """
     console = Terminal(stderr=as_json, markup=False)
     if itf is not None:
-        if module is None or translate or deep or only or record:
+        if module is None or translate or deep or only or record or junit:
             raise CannotCheck(
-                "--itf needs a module, and cannot be combined with --translate, --deep, --only or --record"
+                "--itf needs a module, and cannot be combined with --translate, --deep, --only, --record or --junit"
             )
         with Progress("simulating", module.stem):
             behaviours = simulation.simulate(
@@ -136,7 +141,27 @@ def model_command(
         echo_json(report)
     else:
         _summarize(console, report, is_standalone=module is not None)
+    if junit is not None:
+        require_no_link(junit)
+        junit.parent.mkdir(parents=True, exist_ok=True)
+        replace_file(junit, as_junit(_verdict(report, str(module or spec))))
     raise typer.Exit(report.exit_code)
+
+
+def _verdict(report: SuiteResult, name: str) -> Verdict:
+    """Return a suite's results as a verdict, which has a check for each model and each spec mutant."""
+
+    def checked(name: str, problem: str | None, error: str | None = None, states: Sequence[str] = ()) -> Check:
+        if error is not None:
+            return Check(name, reasons=[error])
+        return Check(name, [] if problem is None else [Anomaly(name, "\n".join([problem, *states]))])
+
+    checks = [
+        *(checked(f"model {m.model}", m.problem, m.error, m.behaviour[-BEHAVIOUR_STATES:]) for m in report.models),
+        *(checked(f"spec mutant {each.mutant}", each.problem, each.error) for each in report.mutants),
+        *(checked(each, "no spec mutant breaks it, so it may hold vacuously") for each in report.unbroken),
+    ]
+    return Verdict(run=name, checks=checks, scope=report.scope)
 
 
 def _show_export(console: Console, behaviours: Behaviours, files: Sequence[Path], as_json: bool) -> None:
