@@ -1,9 +1,9 @@
 name: Amberio
-description: Gate a merge on `checker verify`, `tracegen run`, `search` or `app`, with JUnit and a job summary. See docs/verify/gating.md.
+description: Gate a merge on a check of a spec, a run or a system, with JUnit and a job summary. See docs/verify/gating.md.
 
 inputs:
   command:
-    description: "`checker verify ...`, `tracegen run ...`, `tracegen search ...` or `tracegen app ...`. Quotes group words; nothing is expanded."
+    description: "`checker verify|model|audit ...` or `tracegen run|search|app ...`. Quotes group words; nothing is expanded."
     required: true
   packages:
     description: Further Python packages, such as the driver that a plug-in imports, separated by spaces.

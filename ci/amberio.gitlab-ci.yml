@@ -1,7 +1,7 @@
-# Gates a merge on `checker verify`, `tracegen run` or `tracegen app`.
+# Gates a merge on a check of a spec, a run or a system.
 # A job extends .amberio and sets (see docs/verify/gating.md):
 #   AMBERIO_SOURCE       where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
-#   AMBERIO_COMMAND      `checker verify ...`, `tracegen run --system ...` or `tracegen app ...`
+#   AMBERIO_COMMAND      `checker verify|model|audit ...` or `tracegen run|search|app ...`
 #   AMBERIO_PACKAGES     optional: further Python packages, separated by spaces
 #   AMBERIO_INSTALL_TLC  optional: "false" if the job is not to install the TLC of tlc.lock, or else upstream's latest
 .amberio:

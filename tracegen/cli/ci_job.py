@@ -31,7 +31,7 @@ _VERDICTS: Final = {ACCEPTED: "accepted", REFUSED: "refused"}
 
 
 def run_job(command: str, reports: Path) -> int:
-    """Run a command line of `checker verify`, `tracegen run`, `search` or `app`, and return the CI job's exit code.
+    """Run the command line of a check, such as `checker verify` or `tracegen search`, and return the job's exit code.
 
     The directory `reports` gets junit.xml and summary.md however the command ends. The exit code is the command's, but
     never 0 without a verdict. Raises OSError if the reports cannot be written, and CannotCheck if the path `reports`
@@ -67,11 +67,13 @@ def run_job(command: str, reports: Path) -> int:
 
 def _arguments(command: str, reports: Path) -> list[str]:
     match words := shlex.split(command):
-        case ["checker", "verify", *_]:
+        case ["checker", "verify" | "audit", *_]:
             return [*words, f"--out={reports}"]
+        case ["checker", "model", *_]:
+            return [*words, f"--reports={reports}", f"--junit={reports / JUNIT_FILE}"]
         case ["tracegen", "run" | "search" | "app", *_]:
             return [*words, f"--runs={reports}"]
-    raise ValueError("it must begin with `checker verify`, `tracegen run`, `tracegen search` or `tracegen app`")
+    raise ValueError("it must begin with `checker verify`, `model` or `audit`, or `tracegen run`, `search` or `app`")
 
 
 def _execute(arguments: list[str]) -> tuple[int, str, str]:

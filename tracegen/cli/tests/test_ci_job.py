@@ -46,3 +46,13 @@ def test_the_summary_names_the_tlc_of_the_job(monkeypatch: pytest.MonkeyPatch, o
     version, checksum = Path("reports", SUMMARY).read_text().splitlines()[-2:]
     assert f"{tool.release.version} ({tool.origin}, not locked)" in version
     assert checksum.endswith(hashlib.sha256(tool.jar.read_bytes()).hexdigest())
+
+
+@pytest.mark.deep
+@pytest.mark.usefixtures("outside")
+def test_a_violated_model_fails_the_job_with_its_counterexample() -> None:
+    Path("Bit.tla").write_text("---- MODULE Bit ----\nVARIABLE b\nInit == b = TRUE\nNext == b' = ~b\nOn == b\n====\n")
+    Path("Bit.cfg").write_text("INIT Init\nNEXT Next\nINVARIANT On\n")
+    assert run_job("checker model Bit.tla", Path("reports")) == 1
+    assert "b = FALSE" in Path("reports/junit.xml").read_text()
+    assert Path("reports/Bit.html").is_file()
