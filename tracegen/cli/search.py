@@ -99,6 +99,11 @@ Shrink = Annotated[
 Tests = Annotated[
     Path | None, _option(None, "DIR", "Write the test for each new finding into this directory.", "the search's own")
 ]
+RequiredActions = Annotated[
+    list[str] | None,
+    typer.Option("--require-action", metavar="NAME", help="Give no verdict unless some run has taken this action."),
+]
+Keep = Annotated[bool, typer.Option("--keep", help="Keep the runs that pass, without the nodes' data.")]
 Jobs = Annotated[
     int | None,
     _option(None, "N", "Make this many runs at a time.", "two for each core; for Amberio, one", min=1, max=256),
@@ -112,6 +117,8 @@ def search_command(
     options: Options = None,
     backend: SystemBackend = None,
     known: KnownFile = None,
+    required_actions: RequiredActions = None,
+    keep: Keep = False,
     shrink: Shrink = None,
     tests: Tests = None,
     runs: Runs = RUNS,
@@ -161,6 +168,8 @@ def search_command(
         fault_seconds=fault_seconds,
         known=read_known(known),
         since=since,
+        required_actions=required_actions or (),
+        keep=keep,
     )
     minutes = minutes or (MINUTES if cpu_minutes is None and max_runs is None else inf)
     limits = Limits(60 * minutes, 60 * (cpu_minutes or inf), max_runs, 1 if fail_fast else inf)

@@ -1,6 +1,7 @@
 """The layout of a run directory, which is defined only here."""
 
 import itertools
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -106,6 +107,11 @@ class RunPaths:
         """Create the run's directory with its subdirectories for traces, disks, configuration and logs."""
         for directory in (self.traces, self.disks, self.homes, self.logs):
             directory.mkdir(parents=True, exist_ok=True)
+
+    def delete_data(self) -> None:
+        """Delete the nodes' data directories and their copies, which no check reads. The nodes must have stopped."""
+        for directory in (self.disks, self.backing_stores, self.copies):
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 def new_run(runs: Path, name: str) -> RunPaths:

@@ -18,8 +18,9 @@ from checker.history import check_history, find_model, read_history
 from checker.known import KnownFinding, tolerating
 from checker.provenance.choice import WhichSpecs
 from checker.report import rechecked_folder, write_reports
+from checker.scope import Detail
 from checker.session import Session
-from checker.verdict import TRACE, Check, Setup, Verdict, run_check
+from checker.verdict import RUN, TRACE, Check, Setup, Verdict, run_check
 from tracegen.core.calling import call
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted, redacted_verdict
@@ -61,7 +62,9 @@ async def check(
     setup = Setup(report.command, report.options, report.seed, report.versions)
     verdict = replace(verdict, run=str(run_paths.root), checks=checks, setup=setup, stages=stages)
     verdict = redacted_verdict(verdict, options)
-    verdict = tolerating(verdict, known, read_faults(run_paths)) if known else verdict
+    if known:  # in a search, another run may take the required actions that a known finding hides in this one
+        own = replace(verdict, required_actions=()) if report.is_of_search else verdict
+        verdict = replace(tolerating(own, known, read_faults(run_paths)), required_actions=verdict.required_actions)
     save(verdict, run_paths, has_verdict=has_verdict)
     return verdict
 
@@ -127,6 +130,9 @@ async def _check_events(system: System, session: Session | None, run_paths: RunP
                 session.tool.stop()
     except (CannotCheck, HarnessError) as error:
         return Verdict(checks=[Check(TRACE, reasons=[redacted(str(error), system.options)])])
+    if verdict.required_actions and read_report(run_paths).is_of_search:
+        notes.append(Detail("the required actions were counted over the whole search, and not in this run"))
+        verdict = replace(verdict, checks=[each for each in verdict.checks if each.name != RUN])
     return replace(verdict, recorded_status=None).extended(notes=notes)
 
 

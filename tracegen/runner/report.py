@@ -53,6 +53,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
         injected: The faults that took effect on real nodes, as entries of `[[faults]]` with their actual times and
             targets. A fault at a trace event keeps its trigger, and is moved to a slightly earlier time.
         cluster: The nodes of a plug-in that has the method `event`, so that their logs can be converted again.
+        is_of_search: Whether the run is one of a search, over all of whose runs the required actions are counted.
     """
 
     id: str
@@ -88,6 +89,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     command: str = ""
     injected: list[dict[str, Any]] = []
     cluster: dict[str, RecordedNode] = {}
+    is_of_search: bool = False
 
 
 def command_line(arguments: Sequence[str], options: Mapping[str, str]) -> str:

@@ -109,11 +109,12 @@ async def record(
     backend: str | None = None,
     keep: bool = False,
     notify: Notify = lambda _: None,
+    is_of_search: bool = False,
 ) -> RunReport:
     """Execute a scenario on a backend without checking it, write the run's directory, and return its run.json.
 
     The arguments are those of `run`. If `keep` is true, the nodes' data directories are kept. The caller must
-    use `erasing_secrets`, because the nodes' files may have secrets.
+    use `erasing_secrets`, because the nodes' files may have secrets. `is_of_search` is recorded in run.json.
 
     Raises:
         HarnessError: The run cannot begin.
@@ -123,7 +124,9 @@ async def record(
     if backend != "sim":
         workloads = (suite or suite_of(system, scenario)).workloads
         cluster = await cluster_on(backend, system, scenario, run_paths, keep=keep, notify=notify)
-        return await execute(system, scenario, cluster, workloads, run_paths, backend=backend, notify=notify)
+        return await execute(
+            system, scenario, cluster, workloads, run_paths, backend=backend, notify=notify, is_of_search=is_of_search
+        )
     check_backend(backend, scenario)
     if system.simulator is None:
         raise HarnessError(f"{system.name} has no simulator; use another --backend")
@@ -146,6 +149,7 @@ async def execute(
     backend: str = "process",
     notify: Notify = lambda _: None,
     clock: RunClock | None = None,
+    is_of_search: bool = False,
 ) -> RunReport:
     """Start a cluster, run a scenario on it, write the run's directory, and return its run.json.
 
@@ -162,7 +166,7 @@ async def execute(
         context = RunContext(cluster, recorder, run_paths, notify)
         execution = _Execution(system, scenario, context, workloads(context), backend)
         await execution.all_stages()
-    report = execution.report()
+    report = replace(execution.report(), is_of_search=is_of_search)
     keep_own_traces(report, run_paths)
     run_paths.scenario.write_text(to_toml(scenario), encoding="utf-8")
     own = system.folder / system.manifest if system.manifest and not report.manifest else None

@@ -53,6 +53,7 @@ class DrawnScenarios(Strategy):
     """
 
     runs_per_core = 2  # real nodes spend most of a run waiting
+    keeps = True
     needs_verdicts = True
     """Whether each run must get a verdict. A run that has tested too little is then repeated."""
 
@@ -148,6 +149,7 @@ class DrawnScenarios(Strategy):
             backend=self.backend,
             known=self._space.known,
             needs_verdict=self.needs_verdicts,
+            keeps=self._space.keep,
         )
         return Job(name, run.execute)
 

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from checker.progress import Notify
 from checker.signals import stop_signals
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import new_run
+from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.search.drawing import DrawnScenarios
 from tracegen.search.report import SearchReport
 from tracegen.search.strategy import Outcome, SearchSpace, ShrunkTest, Strategy
@@ -76,6 +76,9 @@ class Search:
         self.strategy: Strategy = new_strategy(system, space)
         if space.since and (cluster or not self.strategy.aims):
             raise HarnessError("--since works only with Amberio's simulator, and without --cluster; leave it out")
+        if space.keep and not self.strategy.keeps:
+            raise HarnessError(f"the search of {system.name} cannot keep its passing runs; leave out --keep")
+        self._keeps = space.keep
         self._saved = self.strategy.saved_jobs()
         self._directory = new_run(runs, f"search-{system.name}-{space.seed}").root
         self._tests = tests or self._directory
@@ -97,6 +100,7 @@ class Search:
             saved=len(self._saved),
             saved_left=[job.name for job in self._saved],
             unmatched=list(dict.fromkeys(entry.identity for entry in space.known)),
+            required_actions=list(space.required_actions),
         )
 
     def run(
@@ -153,7 +157,12 @@ class Search:
 
     def _count(self, outcome: Outcome, notify: Notify) -> None:
         run = self._directory / outcome.name
-        if not self.report.add(outcome):
+        is_example = self.report.add(outcome)
+        if self._keeps and outcome.result in ("accepted", "known"):
+            self.report.kept.append(outcome.name)
+            if not is_example:
+                RunPaths(run).delete_data()
+        elif not is_example:
             shutil.rmtree(run, ignore_errors=True)
         untested = [each for each in self.report.new_findings if not each.test and not each.no_test]
         for finding in untested:

@@ -84,6 +84,8 @@ class SearchReport(msgspec.Struct, kw_only=True):
         faults: The number of faults that took effect, by kind.
         coverage: The number of accepted events in all runs, by kind and then by branch.
         actions: Whether an accepted trace is known to have taken each action in the spec's next-state relation.
+        required_actions: The actions that some run must take, from the command line and from the runs' manifests.
+        kept: The names of the runs without a new finding that were kept on request.
         details, gaps, change: The fields of the strategy's `Summary`.
     """
 
@@ -105,6 +107,8 @@ class SearchReport(msgspec.Struct, kw_only=True):
     events: int = 0
     coverage: dict[str, dict[str, int]] = {}
     actions: dict[str, bool] = {}
+    required_actions: list[str] = []
+    kept: list[str] = []
     scope: Scope = msgspec.field(default_factory=Scope)
     details: dict[str, dict[str, float]] = {}
     gaps: list[str] = []
@@ -127,6 +131,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
         _add_counts(self.results, {outcome.result: 1})
         _add_counts(self.faults, outcome.faults)
         self._add_coverage(verdict)
+        self.required_actions = list(dict.fromkeys((*self.required_actions, *verdict.required_actions)))
         for key, limit in {gist(each): each for each in verdict.limits}.items():
             self.limits.setdefault(key, RunGroup(text=limit.partition("\n")[0])).add(outcome.name)
         groups: list[RunGroup] = [self._finding(example, cause=outcome.cause) for example in verdict.findings.values()]
@@ -179,6 +184,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
             "coverage": self._coverage_text(),
             "limits": "\n".join(self._limit_lines()),
             "change": "\n".join(_change_lines(self.change)) if self.change else "",
+            "kept": f"{counted(len(self.kept), 'passing run')} in {self.directory}" if self.kept else "",
             "report": str(Path(self.directory, SEARCH_FILE)),
             "verdict": self._last_line(),
         }
@@ -203,7 +209,10 @@ class SearchReport(msgspec.Struct, kw_only=True):
             _add_counts(self.coverage.setdefault(kind, {}), branches)
         for name, is_taken in (pair for spec in verdict.scope.specs for pair in spec.actions.items()):
             self.actions[name] = self.actions.get(name, False) or bool(is_taken)
-        specs = {spec.name: replace(spec, actions={}) for spec in (*verdict.scope.specs, *self.scope.specs)}
+        specs = {spec.name: spec for spec in self.scope.specs}
+        for spec in verdict.scope.specs:
+            first = specs.setdefault(spec.name, spec)
+            specs[spec.name] = replace(first, actions=_taken_in_either(first.actions, spec.actions))
         self.scope = Scope(list(dict.fromkeys((*self.scope.tlc, *verdict.scope.tlc))), list(specs.values()))
 
     def _reasons(self) -> Iterator[str]:
@@ -216,6 +225,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
             yield f"{counted(unchecked, 'run')} could not be checked"
         if self.saved_left:
             yield f"{counted(len(self.saved_left), 'saved scenario')} did not run"
+        yield from self.scope.unmet(self.required_actions, "the search")
 
     def _described(self, finding: SearchFinding) -> str:
         run, lines = Path(self.directory, finding.kept[0]), finding.text.splitlines()
@@ -273,6 +283,12 @@ def _change_lines(change: ChangeCoverage) -> Iterator[str]:
     for label, places in (("not measured", change.not_measured), ("not executed", change.not_executed)):
         for file, own in groupby((place.partition(":") for place in places), key=itemgetter(0)):
             yield f"{label}: {file}:{', '.join(line for *_, line in own if line)}".removesuffix(":")
+
+
+def _taken_in_either(one: Mapping[str, bool | None], other: Mapping[str, bool | None]) -> dict[str, bool | None]:
+    """Merge the actions of two runs. An action is taken if either took it, and else unknown if either may have."""
+    rank = (False, None, True).index
+    return {name: max(one.get(name, False), other.get(name, False), key=rank) for name in {**one, **other}}
 
 
 def _add_counts(sums: dict[K, int], counts: Mapping[K, int]) -> None:

@@ -42,6 +42,7 @@ class ScenarioRun:
         plugin: The plug-in's name or absolute path, which must be valid on the worker's machine.
         digest: The result of `plugin_digest` on the machine of the search.
         needs_verdict: Whether to repeat a run that has tested too little. If false, such a run is only counted.
+        keeps: Whether to leave the directory of an accepted run.
     """
 
     name: str
@@ -52,6 +53,7 @@ class ScenarioRun:
     backend: str
     known: Sequence[KnownFinding] = ()
     needs_verdict: bool = True
+    keeps: bool = False
 
     def new_system(self) -> System:
         """Return a fresh instance of the plug-in. Raises `HarnessError` if it is not the one that the search has."""
@@ -62,7 +64,7 @@ class ScenarioRun:
         return system
 
     def execute(self, runs: Path) -> Outcome:
-        """Make and check the run below `runs`, and return its outcome. An uneventful run's directory is deleted.
+        """Make and check the run below `runs`, and return its outcome. Only a run that is needed is left there.
 
         Raises:
             HarnessError: The run could not be made, or was interrupted.
@@ -82,8 +84,10 @@ class ScenarioRun:
         faults = Counter(each.preset or each.kind for each in read_faults(run_paths) if each.took_effect)
         may_be_inadequate = is_inadequate and not self.needs_verdict
         outcome = Outcome(self.name, verdict.extended(notes=notes), faults, _cpu_s() - began_s, may_be_inadequate)
-        if outcome.result in ("accepted", "inadequate"):
+        if outcome.result == "inadequate" or (outcome.result == "accepted" and not self.keeps):
             shutil.rmtree(run_paths.root, ignore_errors=True)
+        elif outcome.result == "accepted":  # before a Dask worker sends the run back
+            run_paths.delete_data()
         return outcome
 
     async def _attempt(self, run_paths: RunPaths) -> tuple[Verdict, bool]:
@@ -92,7 +96,9 @@ class ScenarioRun:
         suite = suite_of(system, self.scenario, _session() if system.manifest else None)
         with erasing_secrets(run_paths, system.options):
             try:
-                report = await record(system, self.scenario, run_paths, suite=suite, backend=self.backend, keep=True)
+                report = await record(
+                    system, self.scenario, run_paths, suite=suite, backend=self.backend, keep=True, is_of_search=True
+                )
                 is_inadequate = bool(report.inadequate)
             except RunAborted:
                 is_inadequate = False

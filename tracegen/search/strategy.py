@@ -34,6 +34,8 @@ class SearchSpace:
         fault_seconds: The usual duration of a fault, around which each run draws its own.
         known: The findings that do not refuse a run.
         since: A Git revision. The search aims at the code that has changed since then.
+        required_actions: The actions of the spec that some run must take, besides those that the manifest requires.
+        keep: Whether to keep the runs that pass, without their nodes' data.
     """
 
     system: str
@@ -48,6 +50,8 @@ class SearchSpace:
     fault_seconds: float | None = None
     known: Sequence[KnownFinding] = ()
     since: str = ""
+    required_actions: Sequence[str] = ()
+    keep: bool = False
 
     @property
     def sets_rotation(self) -> bool:
@@ -151,6 +155,8 @@ class Strategy(ABC):
     """Whether shrinking is cheap enough to be the default."""
     aims: bool = False
     """Whether the strategy supports `SearchSpace.since`."""
+    keeps: bool = False
+    """Whether the strategy supports `SearchSpace.keep`."""
 
     def saved_jobs(self) -> Sequence[Job[Any]]:
         """Return the jobs that run first, all of which must get a verdict for the search to succeed."""

@@ -1,6 +1,7 @@
 """`tracegen search`, `run` and `shrink` on a plug-in with real processes, real workers and real TLC."""
 
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -66,6 +67,25 @@ def test_a_correct_system_is_accepted_in_ci_with_what_was_never_reached() -> Non
     assert run_job(command, Path("runs")) == 0
     assert "never reached: Recover, Compact" in Path("runs/summary.md").read_text()
     assert {each.name for each in Path("runs/search-flawed-1").iterdir()} == {"search.json", "junit.xml"}
+
+
+@pytest.mark.deep
+def test_required_actions_count_over_a_search_whose_kept_runs_can_be_checked_again_and_audited() -> None:
+    manifest = Path("flawed/manifest.toml")
+    manifest.write_text(f'required_actions = ["Recover", "Serve"]\n{manifest.read_text()}')
+    Path("flawed/scenarios").mkdir()
+    Path("flawed/scenarios/kill.toml").write_text(
+        'name = "kill"\ndescription = "-"\nduration_s = 0\nrotation = { faults = ["kill"], for_s = 0.1 }\n'
+    )
+    result = tracegen(*SEARCH, TRACED, "--faults=pause", "--max-runs=1", "--keep", "--require-action=Compact")
+    assert (result.exit_code, report()["results"]) == (2, {"accepted": 2}), result.output
+    assert re.findall(r"required\s+action\s+([\w.]+)", result.stdout) == ["Compact"]
+    search = Path(report()["directory"])
+    assert [(search / name / "disks").exists() for name in report()["kept"]] == [False, False]
+    again = tracegen("replay", "--check-only", str(search / "flawed-1"), "--system=flawed", TRACED)
+    assert again.exit_code == 0, again.output
+    assert run_job(f"checker audit {search} --manifest {manifest}", Path("audit")) == 1
+    assert "Compact" in Path("audit/junit.xml").read_text()
 
 
 @pytest.mark.deep
