@@ -113,7 +113,7 @@ def renamed_fields(manifest: Manifest, traces: Traces) -> set[tuple[str, str]]:
     for kind in manifest.kinds.values():
         sources = {name: kind.sources[name] for name in _observed(manifest, kind)}
         paths = [each.path or name for name, each in sources.items() if not each.rare and each.is_omissible]
-        known = set(_known_paths(manifest, kind))
+        known = set(known_paths(manifest, kind))
         for record in map(traces.record, traces.of_kinds([kind.name]) if paths else ()):
             others = list(_other_paths(record, known))
             for path in paths if others else ():
@@ -143,7 +143,7 @@ def logged_fields(manifest: Manifest, traces: Traces) -> tuple[set[EventField], 
     declared, undeclared = set[EventField](), set[EventField]()
     kinds = traces.kind.tobytes()
     for kind in manifest.kinds.values():
-        known = set(_known_paths(manifest, kind))
+        known = set(known_paths(manifest, kind))
         events = re.finditer(re.escape(bytes([traces.kinds.index(kind.name)])), kinds)
         for event in islice(events, None if kind.name in traces.mapped else SCANNED_MAX):
             values = traces.mapped_fields(event.start())
@@ -152,7 +152,7 @@ def logged_fields(manifest: Manifest, traces: Traces) -> tuple[set[EventField], 
     return declared, undeclared
 
 
-def _known_paths(manifest: Manifest, kind: EventKind) -> Iterator[str]:
+def known_paths(manifest: Manifest, kind: EventKind) -> Iterator[str]:
     """Yield the paths of a kind's declared fields, and of the fields that select, order or split events."""
     yield from (source.path or name for name, source in kind.sources.items())
     paths = [manifest.split_by, manifest.order.field, manifest.order.end, kind.selector.join_by, *kind.selector.where]

@@ -43,7 +43,7 @@ def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -
 
     `more_dirs` has further logs, or folders of them. Raises CannotCheck if the files are missing or malformed.
     """
-    run = run if manifest.log is None else _folder_of_logs(run, manifest.log.files)
+    run = run if manifest.log is None else folder_of_logs(run, manifest.log.files)
     traces = (load if manifest.log is None else load_logs)(run, manifest, more_dirs)
     traces.intervals = intervals_of(traces, manifest)
     traces.absent = absent_fields(traces, manifest)
@@ -51,7 +51,7 @@ def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -
     return traces
 
 
-def _folder_of_logs(run: Path, pattern: str) -> Path:
+def folder_of_logs(run: Path, pattern: str) -> Path:
     """Return `run`, or the folder `traces` of a recorded run if only that has files that match the pattern."""
     if (run / "run.json").is_file() and set(run.glob(pattern)) <= {run / HISTORY_FILE}:
         return run / "traces" if any((run / "traces").glob(pattern)) else run

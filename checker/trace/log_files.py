@@ -10,7 +10,6 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.operations import HISTORY_FILE
 from checker.trace.log_section import Log
-from checker.trace.manifest import Manifest
 
 _DATE: Final = r"[._-]\d{4}-?\d\d-?\d\d[\dTZ.:_-]*?"
 _PACKED: Final = r"(?P<packed>\.(?:gz|bz2|xz|zst|zip))?"
@@ -34,15 +33,15 @@ class LogFile:
         return {"$file": _EXTENSIONS.sub("", self.path.name), "$folder": self.path.absolute().parent.name}
 
 
-def log_files(runs: Sequence[Path], manifest: Manifest) -> list[LogFile]:
+def log_files(runs: Sequence[Path], log: Log, *, has_history: bool) -> list[LogFile]:
     """Return the logs among `runs` that are files, and those that `log.files` matches in the others, sorted by name.
+
+    If `has_history` is true, a folder's history.ndjson is no log.
 
     Raises CannotCheck if a folder has none, if a rotated or compressed part lies beside them and would not be read, or
     if the order of a log's parts is not certain.
     """
-    log = manifest.log
-    assert log is not None
-    matched = {run: _matched(run, log, manifest.history is not None) for run in runs}
+    matched = {run: _matched(run, log, has_history) for run in runs}
     files = {path.absolute(): path for paths in matched.values() for path in paths}
     if odd := next((path for path in files.values() if not path.is_file()), None):
         raise CannotCheck(f"{odd}: is not a regular file, nor a link to one; restore the log")

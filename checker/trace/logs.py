@@ -26,7 +26,7 @@ from checker.trace.conversion import converted
 from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
 from checker.trace.log_files import LogFile, log_files
 from checker.trace.log_prefixes import PREFIX_FIELDS
-from checker.trace.log_records import LogReader, first_records, read_log
+from checker.trace.log_records import LogReader, first_records
 from checker.trace.log_section import Log
 from checker.trace.manifest import EventKind, Manifest
 from checker.trace.mapping import lookup, matches
@@ -148,7 +148,8 @@ def load_logs(run: Path, manifest: Manifest, more: Sequence[Path] = ()) -> Trace
     selection = Selection(manifest)
     reader = LogReader(log, () if log.convert else selection.declared)
     notes, places = reader.notes, PLACE_FIELDS if log.convert else _named_places(manifest)
-    writers: dict[LogFile, set[str]] = {file: set() for file in log_files([run, *more], manifest)}
+    files = log_files([run, *more], log, has_history=manifest.history is not None)
+    writers: dict[LogFile, set[str]] = {file: set() for file in files}
     entries = [entry for file in writers for entry in _selected_entries(file, log, reader, selection, places)]
     if log.convert:
         entries = _converted(entries, manifest, selection, writers)
@@ -174,11 +175,6 @@ def load_logs(run: Path, manifest: Manifest, more: Sequence[Path] = ()) -> Trace
     traces.writers, traces.ignored = parts, selection.ignored + reader.ignored
     traces.notes.extend(notes)
     return traces
-
-
-def read_records(path: Path) -> list[dict[str, Any]]:
-    """Return the records of an NDJSON log. Raises CannotCheck if the file is unreadable or malformed."""
-    return [record for _, _, record in read_log([path], Log())]
 
 
 def kind_of(record: dict[str, Any], manifest: Manifest, place: str) -> EventKind | None:
