@@ -2,5 +2,5 @@
 
 outline.py finds the module's actions and constants, and walk.py has TLC produce a behaviour. skeleton.py writes that
 behaviour as a first run, with a manifest and a trace module that accept it. If there is a log already,
-proposal.py maps that log onto the spec instead.
+proposal.py maps that log onto the spec instead, and inventory.py counts what the log has and what a manifest uses.
 """

@@ -213,10 +213,13 @@ def field_name(name: str) -> str:
     return f"spec_{name}" if name in COMMON_FIELDS or not name[0].isalpha() else name
 
 
-def _toml(text: str) -> str:
-    """Return `text` as a quoted TOML string, using a literal string where that avoids escapes."""
-    return (
-        f"'{text}'"
-        if re.search(r'["\\]', text) and "'" not in text and text.isprintable()
-        else json.dumps(text, ensure_ascii=False)
-    )
+def _toml(value: object) -> str:
+    """Return a string, Boolean, integer, array or table in TOML, using a literal string where that avoids escapes."""
+    match value:
+        case str() if re.search(r'["\\]', value) and "'" not in value and value.isprintable():
+            return f"'{value}'"
+        case list() | tuple():
+            return f"[{', '.join(map(_toml, value))}]"
+        case dict():
+            return "{ " + ", ".join(f"{_toml(key)} = {_toml(item)}" for key, item in value.items()) + " }"
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
