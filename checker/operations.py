@@ -188,8 +188,11 @@ def history_lines(file: Path, deadline_s: float) -> Iterator[str]:
         yield line
 
 
-def parse_history(lines: Iterable[str], file: Path) -> History:
-    """Return the history in the `history_lines` of a file, as `read_history` describes it."""
+def parse_history(lines: Iterable[str], file: Path, numbers: dict[int | str, int] | None = None) -> History:
+    """Return the history in the `history_lines` of a file, as `read_history` describes it.
+
+    If `numbers` is given, it gets the last line of each operation, by the operation's id.
+    """
     operations: dict[int | str, Operation] = {}
     faults = []
     for number, (line, following) in enumerate(pairwise(chain(lines, [None])), 1):
@@ -203,6 +206,8 @@ def parse_history(lines: Iterable[str], file: Path) -> History:
             elif record is not None:
                 earlier = operations.get(record.id)
                 operations[record.id] = record if earlier is None else _completed(earlier, record)
+                if numbers is not None:
+                    numbers[record.id] = number
         except (msgspec.DecodeError, ValueError) as error:
             raise CannotCheck(f"{file}:{number}: {error}; docs/verify/histories.md describes the format") from None
     return History(list(operations.values()), faults)

@@ -8,6 +8,8 @@ import msgspec
 from msgspec.structs import force_setattr
 
 LISTED_MAX: Final = 20  # names in one line; the JSON has all
+GUESSED: Final = "where such steps are guessed"
+"""The reason in `SpecScope.not_checked` for an action that TLC may take without an event."""
 NAMED_MAX: Final = 4  # actions or files in the summary
 
 
@@ -114,7 +116,9 @@ class SpecScope(msgspec.Struct, frozen=True):
         """Return a sentence with the number of actions that the run took, and the first few others."""
         taken = len(self.actions_that(True))
         text = f'the run took {taken} of the {counted(len(self.actions), "action")} of "{self.name}"'
-        others = {"never taken": self.actions_that(False), "not known": self.actions_that(None)}
+        others: dict[str, list[str]] = {"never taken": [], "at most guessed": [], "not known": self.actions_that(None)}
+        for name in self.actions_that(False):
+            others["at most guessed" if self.not_checked.get(name) == GUESSED else "never taken"].append(name)
         return "; ".join([text, *(f"{title}: {listed(names, NAMED_MAX)}" for title, names in others.items() if names)])
 
     def limits(self) -> Iterator[str]:

@@ -18,16 +18,16 @@ import msgspec
 
 from checker.errors import CannotCheck, Incompatible, unexpected
 from checker.history import HISTORY_FILE, TracedRun, find_model
-from checker.history.catalog import OF_AMBERIO
+from checker.history.catalog import FILE_SUFFIXES, OF_AMBERIO
 from checker.provenance.choice import ChosenSpecs, WhichSpecs, chosen_specs
 from checker.provenance.releases import other_release
 from checker.replay import mapping_gaps, unconstrained
-from checker.replay.actions_taken import actions_taken
+from checker.replay.actions_taken import actions_taken, guessed_actions
 from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, earlier_parts, recognised_manifest, unstopped
-from checker.scope import Detail, Inputs, Scope, Unconstrained, counted, listed
+from checker.scope import GUESSED, Detail, Inputs, Scope, Unconstrained, counted, listed
 from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
@@ -293,7 +293,9 @@ class _Verification:
             self._notes.append(Detail(note) if self._run_file.history_checked_by else note)
             return
         run = TracedRun(self._run_dir, manifest, traces)
-        model = str(manifest.path.parent / manifest.history if manifest.history.endswith(".py") else manifest.history)
+        model = str(
+            manifest.path.parent / manifest.history if manifest.history.endswith(FILE_SUFFIXES) else manifest.history
+        )
         if by := self._run_file.history_checked_by:
             self._notes.append(f"the history was not checked here: run.json says that {by} did so during the run")
             self._check_stops(manifest, traces)
@@ -440,6 +442,8 @@ def _has_only_traces(directory: Path) -> bool:
 
 def _notes_on_search(manifest: Manifest, traces: Traces) -> Iterator[str]:
     """Yield notes on the freedom that the manifest gives TLC, or that a clock may need."""
+    if manifest.log and manifest.log.format == "history":
+        return
     if traces.open_order:
         yield "the times leave the order of some events open, and any order that fits is accepted"
     if manifest.order.by == "clock" and not manifest.order.uncertainty and len(traces.nodes) > 1:
@@ -480,6 +484,8 @@ def _extended_scope(scope: Scope, replay: Replay, replayed: Replayed, is_brief: 
     skipped: dict[str, str] = (
         {} if replay.manifest.vary_fields else {"the effect of each field": Detail("vary_fields is false")}
     )
+    if replay.manifest.has_unlogged_steps:
+        skipped |= dict.fromkeys(guessed_actions(replay), GUESSED)
     if not (is_refused or replay.traces.is_piece) and (replay.manifest.required_actions or not is_brief):
         checks = msgspec.structs.replace(checks, actions=actions_taken(replay))
     if replay.traces.states:

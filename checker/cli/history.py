@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from checker.cli.options import AsJson, Verbose
 from checker.errors import CannotCheck
 from checker.history import Model, TracedRun, check_history
-from checker.history.catalog import BUILT_IN, find_model, model_names
+from checker.history.catalog import BUILT_IN, FILE_SUFFIXES, find_model, model_names
 from checker.history.deadline import each_within, within
 from checker.history.formats import read_any
 from checker.operations import History, Operation, read_history
@@ -56,7 +56,8 @@ def history_command(
         typer.Option(
             "--model",
             metavar="MODEL",
-            help=f"Check against this model: a Python file, an installed model, or one of {', '.join(BUILT_IN)}.",
+            help="Check against this model: a Python file, the manifest of a TLA+ spec, an installed model, or one of "
+            f"{', '.join(BUILT_IN)}.",
             show_default="that of the run's verdict or manifest",
         ),
     ] = None,
@@ -218,12 +219,12 @@ def _require_whole(run: Path, history: History) -> None:
 def _recorded_model(run: Path) -> str:
     """Return the name of the model in a run's verdict or manifest.
 
-    Raises CannotCheck if there is none, or if the model is a Python file. A run may come from someone else, and must
+    Raises CannotCheck if there is none, or if the model is a file. A run may come from someone else, and must
     not choose code to execute.
     """
     name = recorded_verdict(run).model
     if not name and RunFile.read(run).manifest:
         name = manifests.read(current_manifest(run)).history or ""
-    if not name or name.endswith(".py"):
+    if not name or name.endswith(FILE_SUFFIXES):
         raise CannotCheck(f"choose a --model for {run}: a Python file, or one of {', '.join(model_names())}")
     return name

@@ -27,10 +27,13 @@ from checker.history.models.registers import CasRegister, Register
 from checker.history.models.rw_register import RwRegisters
 from checker.history.models.sessions import SessionGuarantee, Sessions
 from checker.history.models.sets import GrowOnlySet
+from checker.history.models.spec import SpecModel
 from checker.history.models.watch import Watch
 from checker.history.s3.model import S3Bucket
 from checker.operations import Operation
 
+FILE_SUFFIXES: Final = (".py", ".toml")
+"""The endings of the names of models that are files."""
 ENTRY_POINTS: Final = "amberio.models"
 _MODELS: Final[tuple[Model, ...]] = (
     Register(),
@@ -83,7 +86,7 @@ def find_model(name: str) -> Model:
     Args:
         name: A built-in model such as "register" or "blocks:prefix,stable-reads", an entry point in the group
             `amberio.models`, or the path of a ".py" file. The file is executed, and must set `MODEL` to an instance of
-            `Model`.
+            `Model`. The path of a ".toml" file is a manifest, whose spec is then the model.
 
     Raises:
         CannotCheck: There is no such model, loading it fails, or it is not an instance of `Model`.
@@ -95,9 +98,13 @@ def find_model(name: str) -> Model:
         return BlockDevice([Guarantee(each) for each in guarantees.split(",")])
     if family == "session" and set(guarantees.split(",")) <= set(SessionGuarantee):
         return Sessions([SessionGuarantee(each) for each in guarantees.split(",")])
+    if name.endswith(".toml"):
+        return SpecModel(Path(name))
     is_file = name.endswith(".py")
     if not (Path(name).is_file() if is_file else name in model_names()):
-        raise CannotCheck(f"there is no model {name!r}; name a Python file, or one of {', '.join(model_names())}")
+        raise CannotCheck(
+            f"there is no model {name!r}; name a Python file, a manifest, or one of {', '.join(model_names())}"
+        )
     try:
         found = _model_in(Path(name).absolute()) if is_file else entry_points(group=ENTRY_POINTS)[name].load()
     except (Exception, SystemExit) as error:  # a user's exit code would look like a verdict

@@ -192,6 +192,8 @@ def _require_closed(root: Path, name: str) -> None:
 def _family(manifest: Manifest) -> Iterator[Manifest]:
     """Yield a manifest, and all others that may check a run together with it."""
     yield manifest
+    if manifest.history and manifest.history.endswith(".toml"):
+        yield manifests.read(manifest.path.parent / manifest.history)
     for other in manifest.also:
         yield from _family(other)
         # Beside a log, the nodes' traces may need the manifest that extends this one (`_for_node_traces` in verify.py).

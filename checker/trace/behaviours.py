@@ -43,7 +43,7 @@ def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -
 
     `more_dirs` has further logs, or folders of them. Raises CannotCheck if the files are missing or malformed.
     """
-    run = run if manifest.log is None else folder_of_logs(run, manifest.log.files)
+    run = run if manifest.log is None or manifest.log.format == "history" else folder_of_logs(run, manifest.log.files)
     traces = (load if manifest.log is None else load_logs)(run, manifest, more_dirs)
     traces.intervals = intervals_of(traces, manifest)
     traces.absent = absent_fields(traces, manifest)

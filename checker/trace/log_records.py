@@ -4,6 +4,7 @@ No form is guessed. A line that does not fit is an error, which names the key th
 left out is counted, and a line that resembles a record is never left out as text.
 """
 
+import math
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
+from checker.operations import history_lines, parse_history
 from checker.text import read_lines, require_shallow
 from checker.trace import otlp
 from checker.trace.log_formats import Json, Logfmt, Record, Times, after_truncation, format_of
@@ -61,6 +63,9 @@ class LogReader:
 
     def records(self, path: Path, lines_max: int | None = None) -> Iterator[tuple[int, Record]]:
         """Yield each record of a file with the number of its line. Raises CannotCheck if a line does not fit."""
+        if self._log.format == "history":
+            yield from self._operations(path)
+            return
         is_plain = self._log.format == "ndjson" and not (self._prefix or self._skipped or self._times)
         parse = self._format.parse
         for number, (line, following) in enumerate(pairwise(chain(islice(read_lines(path), lines_max), [None])), 1):
@@ -78,6 +83,26 @@ class LogReader:
                     yield number, record
             except ValueError as error:
                 raise CannotCheck(f"{path}:{number}: {error}") from error
+
+    def _operations(self, path: Path) -> Iterator[tuple[int, Record]]:
+        """Yield the operations that may have taken effect. One whose outcome is unknown has no end and no result."""
+        numbers: dict[int | str, int] = {}
+        for each in parse_history(history_lines(path, math.inf), path, numbers).operations:
+            record: Record = {
+                "client": each.client,
+                "function": each.function,
+                "invoke_us": each.invoke_us,
+                "return_us": None,
+            }
+            record |= {"argument": each.argument} | ({"key": each.key} if each.key else {})
+            if each.outcome == "failed":
+                self.ignored["(failed)"] += 1
+            elif each.outcome == "unknown":
+                yield numbers[each.id], record
+            elif each.return_us is None:
+                raise CannotCheck(f"{path}:{numbers[each.id]}: the outcome is ok, but there is no return_us")
+            else:
+                yield numbers[each.id], record | {"return_us": each.return_us, "result": each.result}
 
     def _records_in(self, line: str, path: Path, number: int, is_last: bool) -> Iterator[Record]:
         """Yield the records of a line. `is_last` says that no line feed follows. Raises ValueError if it is refused."""

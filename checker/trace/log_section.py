@@ -3,12 +3,15 @@
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
+from checker.operations import HISTORY_FILE
 from checker.trace import otlp
 from checker.trace.mapping import Where, listed
+
+_OF_HISTORY: Final = {"files": HISTORY_FILE, "event": "function", "node": "client"}
 
 
 class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -20,6 +23,8 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     In the format "text", the named groups of the first `pattern` that matches a whole line are the record's fields. A
     table of patterns also gives each record its name. In "text" and "logfmt", a value that is spelled as a number or a
     Boolean becomes one, unless `strings` lists its field. `time_format` maps fields to their formats for `strptime`.
+
+    The format "history" is that of a clients' history. Its records are the operations that may have taken effect.
 
     A line that is no record is an error, with three exceptions. `skip_text` leaves out the lines that do not resemble
     a record. `skip_lines` leaves out those in which one of its regular expressions is found. `skip_truncated` leaves
@@ -36,7 +41,7 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     for any text, so that `writes.*.value` applies to every member of `writes`.
     """
 
-    format: Literal["ndjson", "otlp", "logfmt", "text"] = "ndjson"
+    format: Literal["ndjson", "otlp", "logfmt", "text", "history"] = "ndjson"
     files: str = "*.ndjson"
     rotated: bool = False
     prefix: Literal["compose", "kubectl", "journald"] | None = None
@@ -57,7 +62,7 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def is_json(self) -> bool:
         """Whether the records are JSON objects."""
-        return self.format in ("ndjson", "otlp")
+        return self.format in ("ndjson", "otlp", "history")
 
     def patterns(self) -> list[tuple[str | None, str]]:
         """Return the regular expressions of `pattern` in order, each after the name that it gives a record, if any."""
@@ -67,8 +72,9 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def with_defaults(self) -> "Log":
         """Return this section with the paths that its format implies, where it gives none."""
-        paths = otlp.PATHS if self.format == "otlp" else {}
-        return msgspec.structs.replace(self, **{key: path for key, path in paths.items() if getattr(self, key) is None})
+        paths = {"otlp": otlp.PATHS, "history": _OF_HISTORY}.get(self.format, {})
+        unset = {key: path for key, path in paths.items() if getattr(self, key) == getattr(Log(), key)}
+        return msgspec.structs.replace(self, **unset)
 
     def errors(self) -> Iterator[str]:
         """Yield a message for each value that is invalid, or that conflicts with another."""
@@ -78,6 +84,8 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             yield f'log.files is {self.files!r}; give a pattern relative to the run, such as "*.ndjson"'
         if self.convert is not None and not self.convert.endswith(".py"):
             yield f'log.convert is {self.convert!r}; name a Python file, such as "convert.py"'
+        if self.format == "history" and (self.prefix or self.rotated or self.skip_text or self.skip_lines):
+            yield "log: a history is read whole, so remove prefix, rotated, skip_text and skip_lines"
         if self.pattern and self.format != "text":
             yield 'log.pattern: needs format = "text"'
         if self.strings and self.is_json:

@@ -708,6 +708,8 @@ def _ignored(file: _File) -> frozenset[str]:
 def _default_order(file: _File) -> Order:
     if file.log is None:
         return Order("cause")
+    if file.log.format == "history":
+        return Order("clock", "invoke_us", "return_us")
     return Order("clock", "start", "end" if file.spec else None) if file.log.format == "otlp" else Order("line")
 
 
@@ -902,6 +904,8 @@ def _log_errors(manifest: Manifest) -> Iterator[str]:
         if set(second.names) <= set(first.names) and first.where.items() <= second.where.items():
             yield f"event.{later.name}: event.{earlier.name} takes all its records; put it first, or correct `where`"
     yield from log.errors()
+    if log.format == "history" and manifest.history is not None:
+        yield 'history: this manifest checks the history itself, because log.format is "history"; remove the key'
     if manifest.start or manifest.stop or manifest.durable:
         yield "log: start, stop and durable are for the checker's own trace format; remove them"
 

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from checker import verify as in_process
 from checker.errors import CannotCheck
 from checker.history import check_history, find_model, read_history
+from checker.history.catalog import FILE_SUFFIXES
 from checker.known import KnownFinding, tolerating
 from checker.provenance.choice import WhichSpecs
 from checker.report import rechecked_folder, write_reports
@@ -91,7 +92,7 @@ def plugin_checkers(
     Raises:
         HarnessError: The model does not exist or cannot be loaded.
     """
-    own = str(system.folder / generator.model) if generator.model.endswith(".py") else generator.model
+    own = str(system.folder / generator.model) if generator.model.endswith(FILE_SUFFIXES) else generator.model
     try:
         model = find_model(scenario.clients.model or own)
     except CannotCheck as error:
