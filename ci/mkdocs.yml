@@ -44,6 +44,7 @@ nav:
           - Search a system for bugs: verify/search.md
           - Check a history without a spec: verify/histories.md
           - Write traces from your program: verify/emitters.md
+          - Check an unmodified system: verify/unmodified-systems.md
           - Run an existing trace module: verify/trace-modules.md
           - Audit a manifest or a trace module: verify/audit.md
           - Model-check a spec: verify/tlc.md
