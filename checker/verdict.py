@@ -55,6 +55,7 @@ class Conjunct(msgspec.Struct, frozen=True):
         of: The operator that contains the condition, with its arguments.
         differences: Lines that say where the sides differ, if they are compound values.
         calls: The TLA+ text of the operator calls that lead to the condition, from the outermost one.
+        place: The file and line of the condition, such as "Lock.tla:17", or the name of the manifest that has it.
     """
 
     text: str
@@ -64,10 +65,22 @@ class Conjunct(msgspec.Struct, frozen=True):
     of: str = ""
     differences: list[str] = []
     calls: tuple[str, ...] = ()
+    place: str = ""
 
 
 class ShownEvent(msgspec.Struct, frozen=True):
-    """An event of a trace as a report shows it, with the ids of its causes and its fields formatted as text."""
+    """An event of a trace as a report shows it, with the ids of its causes and its fields formatted as text.
+
+    Attributes:
+        time: The value by which the manifest orders the event, as it was logged.
+        raw: The line of the log, or its beginning.
+        action: The file and line of the spec's action for this event, such as "Lock.tla:12", if it is known.
+        action_text: The text of that action, or its beginning.
+        state: The variables that the event has changed, with their new values. The first event of a context has all
+            variables. It is None if the event was not replayed.
+        changes: Lines that say where the state differs from that before the event, such as "term[a]: 1 → 2".
+        guessed: The number of steps that TLC guessed before the event. `state` and `changes` include their effects.
+    """
 
     id: str
     node: str
@@ -75,6 +88,15 @@ class ShownEvent(msgspec.Struct, frozen=True):
     time_ms: int = 0
     cause: tuple[str, ...] = ()
     fields: dict[str, str] = {}
+    time: str = ""
+    file: str = ""
+    line: int = 0
+    raw: str = ""
+    action: str = ""
+    action_text: str = ""
+    state: dict[str, str] | None = None
+    changes: list[str] = []
+    guessed: int = 0
 
 
 class RefusedEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,8 +108,8 @@ class RefusedEvent(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         position: The event's position in the key's trace, from 1, or 0 if the position is not known.
         conjuncts: The conditions of the event's action, each with whether it holds.
-        causes: The ids of earlier events that led to this one, newest first.
-        state: The value of each variable before the event.
+        causes: The ids of the events that the trace names as its causes, and of theirs, newest first.
+        state: The value of each variable before the event or, if that violates an invariant, after it.
         enabled: Lines that describe what the event's node could have done instead.
         context: The surrounding events, in the order of the replay.
         violated: The name of the invariant, property or rule that the event violates, if that is why it is refused.
