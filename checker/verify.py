@@ -516,5 +516,7 @@ def _refusals(replay: Replay, replayed: Replayed, in_full: int, notes: list[str]
             elif broken.position < place:
                 place = None
         abandoned = sum(left.pop(other, 0) for other in replayed.abandoned.get(key, ()))
-        refused.append(RefusedKey(key, place, broken, behind[key] + abandoned))
+        refused.append(
+            RefusedKey(key, place, broken, behind[key] + abandoned, key in replayed.pruned and place is not None)
+        )
     return explain(replay, refused, in_full)

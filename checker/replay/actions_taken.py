@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, cast
 
 from checker.errors import CannotCheck
-from checker.replay import search
 from checker.replay.coverage import ALL
 from checker.replay.driver import UNLOGGED
 from checker.replay.obligations import EVENT
@@ -61,7 +60,7 @@ def actions_taken(replay: Replay, *, may_replay: bool = True) -> dict[str, bool 
     source = replay.driver.source
     occurs = {kind: bool(row[ALL]) for kind, row in replay.coverage.table().items()}
     actions = [each for relation in _relations(replay) for each in named_actions(source, relation)]
-    own = own_specification(source, config)
+    own = replay.driver.specification
     if not actions or own is None or own.next is None:
         return dict(occurs)
     names = frozenset(each.name for each in actions)
@@ -82,10 +81,8 @@ def actions_taken(replay: Replay, *, may_replay: bool = True) -> dict[str, bool 
     is_derived = replay.driver.checks.covers_specification and bool(manifest.spec or manifest.refines)
     if has_unnamed_steps and evaluates_next:
         tests = _with_changes(replay, tests, (each for each in actions if each.name not in certain))
-    noted = _forced(replay, own, tests) if is_search and may_replay else None
-    found = dict.fromkeys(certain, True) | (
-        noted or (_noted(replay, own, tests) if may_replay else dict.fromkeys(tests))
-    )
+    noted = _forced(replay, tests) if is_search and may_replay else None
+    found = dict.fromkeys(certain, True) | (noted or (_noted(replay, tests) if may_replay else dict.fromkeys(tests)))
     is_complete = not has_unnamed_steps or evaluates_next or is_derived
     return {each.name: found.get(each.name, False) if is_complete else found.get(each.name) or None for each in actions}
 
@@ -115,12 +112,12 @@ def only_stutters(replay: Replay, taken: Mapping[str, bool | None]) -> bool:
     false for a spec without a next-state relation, and if TLC cannot decide.
     """
     source = replay.driver.source
-    own = own_specification(source, replay.driver.config)
+    own = replay.driver.behaviour
     actions = [each for relation in _relations(replay) for each in named_actions(source, relation)]
     steps = source.behind(*(each.closed for each in actions if taken.get(each.name)))
     if not actions or own is None or any(each.operator == ex.PRIME for each in steps):
         return False
-    return _noted(replay, own, {"changes": _changes(replay)})["changes"] is False
+    return _noted(replay, {"changes": _changes(replay)})["changes"] is False
 
 
 def action_names(replay: Replay) -> set[str]:
@@ -142,14 +139,6 @@ def _relations(replay: Replay) -> Iterator[Expression]:
     manifest, source = replay.manifest, replay.driver.source
     names = [manifest.spec.specification] if manifest.spec else [each.specification for each in manifest.refines]
     return filter(None, (temporal.specification(source, source.named(name)).next for name in names or ["Spec"]))
-
-
-def own_specification(source: Source, config: str) -> temporal.Specification | None:
-    """Return the initial predicate and the next-state relation of the trace module."""
-    init, step, whole = ("".join(tlc_config.names(config, each)) for each in ("INIT", "NEXT", "SPECIFICATION"))
-    if whole:
-        return temporal.split(source, source.named(whole))
-    return temporal.Specification([source.named(init)], source.named(step), ())
 
 
 def _calls(source: Source, formula: Expression, actions: frozenset[str], kind: str) -> _Calls | None:
@@ -192,14 +181,14 @@ def _with_changes(
     return extended
 
 
-def _noted(replay: Replay, own: temporal.Specification, tests: Mapping[str, Expression]) -> dict[str, bool | None]:
+def _noted(replay: Replay, tests: Mapping[str, Expression]) -> dict[str, bool | None]:
     """Replay the traces again, and return whether the test of each action held for a step, or None if unknown."""
     if not tests:
         return {}
     packed = list(replay.first_segments(EVENTS_MAX))
-    config = f"{_constraints(replay)}INIT Init__ NEXT Next__ VIEW View__ CONSTRAINT Report__"
+    config = f"{replay.driver.pruning}INIT Init__ NEXT Next__ VIEW View__ CONSTRAINT Report__"
     try:
-        definitions = _noting(replay, own, list(tests.values()))
+        definitions = _noting(replay, list(tests.values()))
         outcome, _ = replay.run_beside(packed, "TraceActions", definitions, config, TIMEOUT_S, extends_config=False)
     except CannotCheck:
         return dict.fromkeys(tests)
@@ -209,17 +198,17 @@ def _noted(replay: Replay, own: temporal.Specification, tests: Mapping[str, Expr
     return {name: number in numbers or (False if is_complete else None) for number, name in enumerate(tests)}
 
 
-def _forced(replay: Replay, own: temporal.Specification, tests: Mapping[str, Expression]) -> dict[str, bool | None]:
+def _forced(replay: Replay, tests: Mapping[str, Expression]) -> dict[str, bool | None]:
     """Return whether each test holds for a logged step of every behaviour that fits the traces, or None if unknown."""
     source = replay.driver.source
     tests = {name: ex.all_of([source.named("TraceIsLogged"), each]) for name, each in tests.items()}
-    found = _noted(replay, own, tests)
+    found = _noted(replay, tests)
     if not (taken := [name for name in tests if found[name]]):
         return found
     packed = list(replay.first_segments(EVENTS_MAX))
     avoids = (f"(avoided__ = {at} => ~{source.printer.operand(tests[name])})" for at, name in enumerate(taken))
     definitions = _AVOIDING.format(numbers=", ".join(map(str, range(len(taken)))), avoids="\n        /\\ ".join(avoids))
-    config = f"{_constraints(replay)}INIT Init__ NEXT Next__ CONSTRAINT Report__"
+    config = f"{replay.driver.pruning}INIT Init__ NEXT Next__ CONSTRAINT Report__"
     outcome, _ = replay.run_beside(packed, "TraceAvoiding", definitions, config, TIMEOUT_S, extends_config=False)
     searched, avoided = (set(mark.found_in(outcome.printed)) for mark in (_SEARCHED, _AVOIDED))
     forced = {number for number, _ in searched - avoided}
@@ -227,24 +216,21 @@ def _forced(replay: Replay, own: temporal.Specification, tests: Mapping[str, Exp
     return found | {name: at in forced or (False if is_complete else None) for at, name in enumerate(taken)}
 
 
-def _constraints(replay: Replay) -> str:
-    return replay.driver.constants + (search.PRUNING if replay.driver.is_search else "")
-
-
 def _is_whole(packed: Sequence[PackedTrace]) -> bool:
     return sum(len(each.rows) for each in packed) < EVENTS_MAX
 
 
-def _noting(replay: Replay, own: temporal.Specification, tests: Sequence[Expression]) -> str:
+def _noting(replay: Replay, tests: Sequence[Expression]) -> str:
     """Return TLA+ definitions that collect the numbers of the tests that have held. Raises CannotCheck."""
     source = replay.driver.source
     operand = source.printer.operand
     taken = (f"(IF {n} \\notin taken__ /\\ {operand(each)} THEN {{{n}}} ELSE {{}})" for n, each in enumerate(tests))
-    assert own.next is not None
+    if (own := replay.driver.behaviour) is None:
+        raise CannotCheck("the trace module cannot be extended")
     return _NOTING.format(
-        init=operand(ex.all_of(own.init)),
-        step=operand(own.next),
+        init=own.init,
+        step=own.step,
         taken="\n \\cup ".join(taken),
-        view="".join(tlc_config.names(replay.driver.config, "VIEW")) or operand(source.all_variables),
+        view=own.view,
         report=_TAKEN.print("trace", "taken__"),
     )

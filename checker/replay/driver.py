@@ -11,14 +11,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 from textwrap import dedent
-from typing import Final
+from typing import Final, NamedTuple
 
 from checker.errors import CannotCheck
 from checker.replay import obligations, search
 from checker.replay.trace_data import declarations
 from checker.scope import SpecScope
 from checker.tla import expression as ex
-from checker.tla import sany, tla_source, tlc, tlc_config
+from checker.tla import sany, temporal, tla_source, tlc, tlc_config
 from checker.tla.expression import Definition, Expression
 from checker.tla.libraries import module_texts
 from checker.tla.literals import ABSENT, model_constants, with_model_values
@@ -62,6 +62,14 @@ TraceNext ==
 """
 
 
+class Behaviour(NamedTuple):
+    """TLA+ for a trace module's initial predicate, its next-state relation, and what distinguishes its states."""
+
+    init: str
+    step: str
+    view: str
+
+
 @dataclass(frozen=True, slots=True)
 class Driver:
     """A trace module, which is the TLA+ module that steps a spec through recorded events, ready for TLC.
@@ -71,6 +79,7 @@ class Driver:
         config: The text of its TLC configuration.
         source: The parsed definitions that are visible in the module.
         checks: The summary of what a replay with this module does and does not check.
+        manifest_name: The name of the file from which the module was generated, if it was.
         promises: The invariants and properties, in the form in which a search evaluates them.
         is_search: Whether the configuration searches for a behaviour, instead of following the only one.
     """
@@ -79,6 +88,7 @@ class Driver:
     config: str
     source: Source
     checks: SpecScope
+    manifest_name: str = ""
     promises: Sequence[obligations.Promise] = ()
     is_search: bool = False
 
@@ -87,6 +97,33 @@ class Driver:
         """The part of the configuration that gives constants their values."""
         keywords = ("SPECIFICATION", "INIT", "NEXT", "VIEW", "INVARIANT", "PROPERTY")
         return tlc_config.without(self.config, *keywords, *(["CONSTRAINT"] if self.is_search else [])) + "\n"
+
+    @property
+    def pruning(self) -> str:
+        """The `constants`, and for a search also the part of the configuration that ends branches."""
+        return self.constants + (search.PRUNING if self.is_search else "")
+
+    @property
+    def specification(self) -> temporal.Specification | None:
+        """The initial predicate and the next-state relation of the trace module itself, if they can be told apart."""
+        init, step, whole = ("".join(tlc_config.names(self.config, each)) for each in ("INIT", "NEXT", "SPECIFICATION"))
+        if whole:
+            return temporal.split(self.source, self.source.named(whole))
+        return temporal.Specification([self.source.named(init)], self.source.named(step), ())
+
+    @property
+    def behaviour(self) -> Behaviour | None:
+        """The formulas with which another module can repeat the replay, or None if they cannot be written there."""
+        own, operand = self.specification, self.source.printer.operand
+        if own is None or own.next is None or not all(map(self.source.can_print, (*own.init, own.next))):
+            return None
+        view = "".join(tlc_config.names(self.config, "VIEW")) or operand(self.source.all_variables)
+        return Behaviour(operand(ex.all_of(own.init)), operand(own.next), view)
+
+    def place(self, formula: Expression) -> str:
+        """Return the file and line of a formula, or the name of the manifest if that has it."""
+        place = self.source.place(formula)
+        return self.manifest_name if place.startswith(f"{GENERATED_MODULE}.tla:") else place
 
     def searching(self) -> "Driver":
         """Return the driver that searches for a behaviour. The manifest's `may_search` must be true."""
@@ -170,7 +207,14 @@ def driver_of(manifest: Manifest) -> Driver:
     config = f"INIT TraceInit\nNEXT TraceNext\n{values}{assignments}"
     config += "".join(f"INVARIANT {name}\n" for name in due.invariants)
     config += "".join(f"PROPERTY {name}\n" for name in due.properties)
-    driver = Driver(module, config, _parse(manifest, texts | {GENERATED_MODULE: module}), due.checks, due.promises)
+    driver = Driver(
+        module,
+        config,
+        _parse(manifest, texts | {GENERATED_MODULE: module}),
+        due.checks,
+        manifest.path.name,
+        due.promises,
+    )
     return driver.searching() if manifest.leaves_choices else driver
 
 

@@ -16,13 +16,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from checker.replay import path
 from checker.replay.driver import CURSOR_VARIABLES
 from checker.replay.replay import Replay
 from checker.tla import expression as ex
 from checker.tla import tla_source as source
 from checker.tla.expression import Bound, Definition, Expression, Kind
 from checker.tla.printer import call_text
-from checker.tla.tla_value import Function, Set, Shape, Value, differences, parse, parse_shape, show
+from checker.tla.tla_value import Function, Set, Shape, Value, changes, differences, parse, parse_shape, show
+from checker.tla.tlc import TlcResult
 from checker.trace.load import Event, spelled
 from checker.trace.pack import PackedTrace, Packer
 from checker.verdict import Conjunct
@@ -32,6 +34,13 @@ RUNS_MAX: Final = 4
 
 TLC stops at an expression that it cannot evaluate, and is then run again without that expression.
 """
+
+CONTEXTS_MAX: Final = 8
+"""The maximum number of refused events that the report shows with their surrounding events."""
+EVENTS_BEFORE: Final = 200
+"""The number of events that the report shows before a refused event."""
+VISITED_MAX: Final = 20_000
+"""The number of states after which TLC stops printing those on the way to refused events."""
 
 MODULE: Final = "Explain"
 EVENT: Final = "RefusedEvent"
@@ -54,6 +63,7 @@ class Evaluated:
         enabled: Lines that describe what the event's node could have done instead.
         note: A remark for the user, such as why there are no findings.
         reason: The reason for the refusal, in a few words.
+        printed: TLC's output, in which `path.paths` finds the states before the event under the number `trace`.
     """
 
     conjuncts: list[Conjunct] = field(default_factory=list)
@@ -61,6 +71,8 @@ class Evaluated:
     enabled: list[str] = field(default_factory=list)
     note: str = ""
     reason: str = "no action of the spec allows it"
+    printed: Sequence[str] = ()
+    trace: int = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +148,7 @@ class Explanation:
         # up to the refused event: TLC does not need what follows
         self._packed = replay.packed(key, place)
         self._words = Words(replay.packer)
-        self._event = event
+        self.event = event
         self._kind = self._manifest.kinds[event.kind]
         self._source = modules
         named = self._manifest.shapes
@@ -170,6 +182,21 @@ class Explanation:
         return "\n".join([f"{EVENT} == Traces[trace][cursor]", *enabled])
 
     @property
+    def visiting(self) -> str:
+        """The TLA+ definition of `Visit__`, which prints the states before the last events of the first few traces."""
+        driver = self._replay.driver
+        if self._manifest.branching and not driver.is_search:  # the search is breadth first
+            return "Visit__ == TRUE"
+        last = "TraceRequired[trace]" if driver.is_search else "Len(Traces[trace])"
+        first = f"IF trace > {CONTEXTS_MAX} THEN {last} + 2 ELSE {last} - {EVENTS_BEFORE}"
+        progress = path.SEARCHING if driver.is_search else path.Progress()
+        return path.visiting(progress, first, "Len(Traces[trace]) + 1", driver.variables, VISITED_MAX)
+
+    def compare(self, name: str, old: Value, new: Value) -> list[str]:
+        """Return lines that say how a variable has changed."""
+        return changes(name, old, new, self._state.get(name), self._words.decode)
+
+    @property
     def state_probes(self) -> dict[str, str]:
         """The TLA+ expressions that describe the state before the refused event, by the tag to print with each.
 
@@ -198,11 +225,14 @@ class Explanation:
         If the formula is a comparison and `sides` has its two values, the entry shows them and where they differ.
         """
         text, decode = self._source.text(formula), self._words.decode
+        place = self._replay.driver.place(formula)
         if len(sides) != 2:
-            return Conjunct(text, False, of=of)
+            return Conjunct(text, False, of=of, place=place)
         left, right = self._side_shapes(formula, self._named)
         found = differences(sides[0], formula.name, sides[1], left, decode)
-        return Conjunct(text, False, show(sides[0], left, decode), show(sides[1], right, decode), of, found)
+        return Conjunct(
+            text, False, show(sides[0], left, decode), show(sides[1], right, decode), of, found, place=place
+        )
 
     def evaluate(self) -> Evaluated:
         """Run TLC to evaluate every guard of the refused event's action, and the state before the event.
@@ -219,13 +249,14 @@ class Explanation:
                 probes[f"left {number}"], probes[f"right {number}"] = condition.left, condition.right
         for call in self._calls:
             probes.update(call.probes)
-        values = self._run(probes | self.state_probes)
+        values, printed = self._run(probes | self.state_probes)
         state, enabled = self.state({tag: parse(values[tag]) for tag in self.state_probes if tag in values})
         return Evaluated(
             conjuncts=[self._conjunct(condition, number, values) for number, condition in enumerate(conditions)],
             state=state,
             enabled=enabled,
             note="" if values else "TLC could evaluate nothing in that state",
+            printed=printed,
         )
 
     def until_false(self) -> str:
@@ -342,15 +373,13 @@ class Explanation:
 
     # -- evaluating ----------------------------------------------------------------------------------------------------
 
-    def _run(self, probes: Mapping[str, str]) -> dict[str, str]:
-        """Evaluate expressions with TLC, and return their printed values by tag, omitting any that have no value."""
+    def _run(self, probes: Mapping[str, str]) -> tuple[dict[str, str], Sequence[str]]:
+        """Evaluate expressions with TLC, and return the printed value of each that has one by tag, and all output."""
         values: dict[str, str] = {}
         failed: set[str] = set()
         for _ in range(RUNS_MAX):
             waiting = {tag: probe for tag, probe in probes.items() if tag not in failed}
-            outcome, _ = self._replay.run_beside(
-                [self._packed], MODULE, self._definitions(waiting), "CONSTRAINT Probed"
-            )
+            outcome = run_visiting(self._replay, [self], MODULE, self._definitions(waiting), "CONSTRAINT Probed")
             for line in outcome.printed:
                 if match := _PRINTED.match(line):
                     values[match[1]] = match[2]
@@ -358,7 +387,7 @@ class Explanation:
             if missing is None:
                 break
             failed.add(missing)
-        return values
+        return values, outcome.printed
 
     def _definitions(self, probes: Mapping[str, str]) -> str:
         printed = "\n".join(f'    /\\ PrintT(<<"{tag}", {probe}>>)' for tag, probe in probes.items())
@@ -382,6 +411,7 @@ class Explanation:
             of=self._applied(condition.of, values),
             differences=found,
             calls=condition.calls,
+            place=self._replay.driver.place(condition.formula),
         )
 
     def _applied(self, of: str, values: Mapping[str, str]) -> str:
@@ -405,6 +435,18 @@ class Explanation:
                 yield name
             elif value is not False and not _is_empty(value):
                 yield f"{name}: {show(value, shape, self._words.decode)}"
+
+
+def run_visiting(
+    replay: Replay, explanations: Sequence[Explanation], name: str, definitions: str, config: str
+) -> TlcResult:
+    """Replay the traces of refused events with further definitions, and have TLC print the states on the way."""
+    driver, packed = replay.driver, [each.packed for each in explanations]
+    if (own := driver.behaviour) is None:
+        return replay.run_beside(packed, name, definitions, config)[0]
+    definitions += f"\n{explanations[0].visiting}\nInit__ == {own.init}\nNext__ == Visit__ /\\ {own.step}"
+    config = f"{driver.pruning}INIT Init__ NEXT Next__\n{config}"
+    return replay.run_beside(packed, name, definitions, config, extends_config=False)[0]
 
 
 def first_false(replay: Replay, explanations: Sequence[Explanation]) -> list[Evaluated]:

@@ -15,13 +15,14 @@ import msgspec
 
 from checker.replay import obligations, search
 from checker.replay.driver import IN_NEXT, STEP
-from checker.replay.evaluate import EVENT, Evaluated, Explanation, is_event
+from checker.replay.evaluate import EVENT, Evaluated, Explanation, is_event, run_visiting
+from checker.replay.reasons import Reasons, has_parts
 from checker.replay.replay import Replay
 from checker.tla import expression as ex
 from checker.tla import tla_source, tlc_config
 from checker.tla.expression import Bound, Expression, Kind
 from checker.tla.printer import Printer, call_text
-from checker.tla.tla_value import Function, Value, parse
+from checker.tla.tla_value import Value, items_of, parse
 from checker.verdict import Conjunct
 
 MODULE: Final = "TraceProbe"
@@ -100,11 +101,13 @@ def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Expl
     for is_thorough in (True, False):
         copy = InstrumentedCopy(source, replaced, is_thorough=is_thorough)
         definitions = _definitions(copy, explanations, replay)
-        packed = [each.packed for each in explanations]
-        outcome, _ = replay.run_beside(packed, MODULE, definitions, "CONSTRAINT TraceProbed")
+        outcome = run_visiting(replay, explanations, MODULE, definitions, "CONSTRAINT TraceProbed")
         if outcome.error is None:
             states = dead_ends(outcome.printed)
-            return [nearest_attempt(each, copy, states.get(number, [])) for number, each in enumerate(explanations, 1)]
+            return [
+                replace(nearest_attempt(each, copy, states.get(number, [])), printed=outcome.printed, trace=number)
+                for number, each in enumerate(explanations, 1)
+            ]
     return [Evaluated(note=f"TLC could not look into the action: {outcome.error}")] * len(explanations)
 
 
@@ -115,6 +118,7 @@ class InstrumentedCopy:
         self.source = source
         self.points = [_Point("call", 0)]
         self.definitions: list[str] = []
+        self.reasons = Reasons(source.without(replaced))
         self._replaced = replaced
         self._is_thorough = is_thorough
         self._mapped: frozenset[str] = frozenset()
@@ -202,9 +206,13 @@ class InstrumentedCopy:
         if _BOOKKEEPING & formula.names(Kind.VARIABLE, Kind.DEFINITION):
             return text
         number = self._add(_Point("formula", scope, self.source.text(formula), formula=formula))
-        held = f"{text} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number)}"
+        sides = list(map(printer.operand, _sides(formula)))
+        shown = sides if self._is_thorough and not formula.is_action else []
+        if self._is_thorough and not formula.is_action and has_parts(self.source, formula):
+            sides = [self.reasons.expression(formula, printer)]
+        held = f"{text} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number, shown)}"
         score = " + ".join(["0", *self._scores(later if self._is_thorough and _fields(formula) else (), printer)])
-        failed = f"~TLCGet({number}) /\\ ~{_print('failed', number, [score, *map(printer.operand, _sides(formula))])}"
+        failed = f"~TLCGet({number}) /\\ ~{_print('failed', number, [score, *sides])}"
         return f"(TLCSet({number}, FALSE) /\\ (({held}) \\/ ({failed})))"
 
     def _scores(self, conjuncts: Sequence[Expression], printer: Printer) -> Iterator[str]:
@@ -310,7 +318,10 @@ def nearest_attempt(explanation: Presenter, copy: InstrumentedCopy, states: Sequ
     equals = {points[each.failed].text: each for near, each, own in reversed(ranked) if near == rank and own is state}
     equals.pop(points[best.failed].text)
     failures = [best, *equals.values()][:ALTERNATIVES_MAX]
-    conjuncts = [*_passed(explanation, points, best), *(_failed(explanation, points, each) for each in failures)]
+    conjuncts = [
+        *_passed(explanation, points, best),
+        *(_failed(explanation, points, each, copy.reasons) for each in failures),
+    ]
     words = copy.source.variables_behind(*(points[each.failed].formula for each in failures))
     variables, enabled = explanation.state(dict(zip(explanation.state_probes, _items(state.values), strict=False)))
     note = f"this is the nearest of {len(ranked):,} ways to take the step" if len(ranked) > 1 else ""
@@ -324,18 +335,30 @@ def _passed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt)
         point = points[number]
         of = _applied(explanation, points, attempt, point.scope)
         if point.role == "choice":
-            yield Conjunct(f"{point.text}, nearest: {_named(explanation, point, values)}", True, of=of)
+            place = _place(explanation, point)
+            yield Conjunct(f"{point.text}, nearest: {_named(explanation, point, values)}", True, of=of, place=place)
         elif point.role == "formula" and point.scope == points[attempt.failed].scope:
-            yield Conjunct(point.text, True, of=of)
+            shown = explanation.false_conjunct(point.formula, _items(values), of)
+            yield msgspec.structs.replace(shown, holds=True, differences=[])
 
 
-def _failed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt) -> Conjunct:
+def _place(explanation: Presenter, choice: _Point) -> str:
+    return explanation.false_conjunct(choice.formula.operands[0], (), "").place
+
+
+def _failed(
+    explanation: Presenter, points: Sequence[_Point], attempt: _Attempt, reasons: Reasons | None = None
+) -> Conjunct:
     point = points[attempt.failed]
     calls = points[point.scope].calls
     of = _applied(explanation, points, attempt, point.scope)
     if point.role == "choice":
-        return Conjunct(f"{point.text}, which is empty", False, of=of, calls=calls)
-    return msgspec.structs.replace(explanation.false_conjunct(point.formula, attempt.sides, of), calls=calls)
+        return Conjunct(f"{point.text}, which is empty", False, of=of, calls=calls, place=_place(explanation, point))
+    found = msgspec.structs.replace(explanation.false_conjunct(point.formula, attempt.sides, of), calls=calls)
+    if reasons and len(attempt.sides) == 1:
+        lines = list(reasons.lines(attempt.sides[0], explanation.show, explanation.false_conjunct))
+        return msgspec.structs.replace(found, differences=lines)
+    return found
 
 
 def _applied(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt, call: int) -> str:
@@ -349,5 +372,4 @@ def _named(explanation: Presenter, point: _Point, values: str) -> str:
 
 
 def _items(printed: str) -> list[Value]:
-    value = parse(printed)
-    return [item for _, item in value.pairs] if isinstance(value, Function) else []
+    return items_of(parse(printed))

@@ -19,7 +19,7 @@ import re
 import tempfile
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -35,7 +35,6 @@ from checker.scope import Detail, Release
 from checker.tla import tlc, tlc_config
 from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
-from checker.tla.tla_value import Value
 from checker.trace.behaviours import Segment, segments_of
 from checker.trace.causes import BrokenRule, CauseRules
 from checker.trace.load import Traces
@@ -115,6 +114,7 @@ class Replayed:
         collision: TLC's highest estimate of the probability that two states had the same fingerprint.
         reasons: The reasons why the replay gives no verdict. Empty if it gives one.
         abandoned: The keys whose replay ended when TLC stopped at a violation, by the key of that violation.
+        pruned: The refused keys in whose search a branch ended at an invariant or a property.
         ends: The final state of each accepted key, if the run is checked in pieces.
     """
 
@@ -128,6 +128,7 @@ class Replayed:
     notes: list[str] = field(default_factory=list)
     releases: set[Release] = field(default_factory=set)
     abandoned: dict[int, set[int]] = field(default_factory=dict)
+    pruned: set[int] = field(default_factory=set)
     ends: dict[int, State] = field(default_factory=dict)
 
 
@@ -164,7 +165,6 @@ class Replay:
         self._behaviours: Sequence[array[int]] = ()
         self._segments: list[Segment] = []
         self._refused: dict[int, int | None] = {}  # like Replayed.refused, but for segments
-        self._pruned: list[int] = []  # the refused segments in whose search a promise was broken
         self._mismatches = 0
         self._scratch = tempfile.TemporaryDirectory(prefix="checker-")
         self.pool = ThreadPoolExecutor(jvms)
@@ -205,7 +205,6 @@ class Replay:
         for batch, future in self._running:  # the list grows if a batch must be replayed again
             self._interpret(replayed, batch, future.result())
         self._locate(replayed)
-        self._blame_promises()
         self._count_states(replayed)
         for number, place in sorted(self._refused.items()):
             segment = self._segments[number]
@@ -344,7 +343,7 @@ class Replay:
         for number, segment in enumerate(batch.segments, start=1):
             if number not in reached:
                 self._refused[segment] = furthest.get(number, 0 if number in pruned else None)
-                self._pruned += [segment] if number in pruned else []
+                replayed.pruned |= {self._segments[segment].key} if number in pruned else set()
         for place, record in printed_ends(outcome):
             key = self._segments[batch.segments[place]].key if place < len(batch.segments) else None
             if key is not None and key not in self.broken_rules:
@@ -413,14 +412,10 @@ class Replay:
         text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
         return "invariant" if is_invariant else "property", text, name
 
-    def _break_rule(
-        self, number: int, place: int, rule: str, text: str, formula: str, state: Mapping[str, Value] | None = None
-    ) -> None:
+    def _break_rule(self, number: int, place: int, rule: str, text: str, formula: str) -> None:
         """Record that an event of a segment breaks a rule, unless an earlier event of the same key breaks one."""
         segment = self._segments[number]
-        broken = BrokenRule(
-            segment.offset + min(max(place, 0), len(segment.indices) - 1), rule, text, formula, state or {}
-        )
+        broken = BrokenRule(segment.offset + min(max(place, 0), len(segment.indices) - 1), rule, text, formula)
         if broken.position <= self.broken_rules.get(segment.key, broken).position:
             self.broken_rules[segment.key] = broken
 
@@ -479,24 +474,6 @@ class Replay:
                 name = self.traces.keys[trace.key]
                 raise CannotCheck(f"TLC refused the trace of {name!r} once and accepted it once")
             self._refused[segment] = last[number] - 1
-
-    def _blame_promises(self) -> None:
-        """Find the refused traces in which the search could have gone on, but only by breaking a promise."""
-        if not self._pruned:
-            return
-        packed = [self._pack(self._segments[each], (self._refused[each] or 0) + 1) for each in self._pruned]
-        definitions, config = search.breaking(self.driver.promises, self.driver.variables)
-        outcome, _ = self.run_beside(
-            packed, "Breaking", definitions, self.driver.constants + config, extends_config=False
-        )
-        for number, (promise, place, state) in search.broken_in(outcome.printed, self.driver.promises).items():
-            segment = self._pruned[number - 1]
-            last = self.traces.id(self._segments[segment].indices[self._refused.pop(segment) or 0])
-            index = packed[number - 1].indices[max(place, 0)]
-            text = f"{promise.name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
-            text += f"; no behaviour that fits the events up to {last} keeps all invariants and properties"
-            place = self._segments[segment].indices.index(index)
-            self._break_rule(segment, place, promise.rule, text, promise.name, state)
 
     def _expected(self, replayed: Replayed) -> int:
         """Return the number of states that TLC must find: one for each trace, and one for each accepted event."""

@@ -8,11 +8,10 @@ A state that breaks an invariant is a dead end and not a refusal, because a late
 """
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple, cast
+from typing import Final
 
 from checker.replay.obligations import Promise
 from checker.tla.marks import Mark
-from checker.tla.tla_value import Function, Text, Value, parse
 
 VARIABLES: Final = ("traceAt", "traceLeft", "traceAhead")
 """The variables of the search, besides `cursor`, which is the first event that has not been taken.
@@ -35,7 +34,7 @@ AT_FURTHEST: Final = r"""
 
 The search of that trace ends a thousand states after the first of these.
 """
-FURTHEST, PRUNED, _BROKEN = Mark("furthest"), Mark("pruned"), Mark("broken")
+FURTHEST, PRUNED = Mark("furthest"), Mark("pruned")
 
 # TLC's registers: 9999 is the trace that has just been accepted, 9998 its furthest cursor, 9997 the last one printed,
 # 9996 the last trace in which a promise was broken, and 9995 counts for AT_FURTHEST.
@@ -137,61 +136,15 @@ TraceIsLogged ==
     \/ traceAt' = 0
     \/ traceAt' > 0 /\ traceStep'[1] > 0 /\ <<TraceEvent(traceAt').event, traceStep'[1]>> \notin TraceRepeats
 """
-_BREAKING: Final = r"""VARIABLE broken__
-Init__ == TraceSearchInit /\ broken__ = IF traceAt < 0 THEN <<>> ELSE {initially}
-Next__ == TraceSearch /\ broken__' = IF Len(broken__) > 0 \/ traceAt' < 0 THEN broken__ ELSE {later}
-View__ == <<TraceVariables, trace, cursor, traceStep, {variables}>>
-Report__ == cursor <= Len(Traces[trace]) \/ {report}"""
-
-
-class Broken(NamedTuple):
-    """The first promise that a behaviour breaks, with the event's position from 0, or -1 for the initial state."""
-
-    promise: Promise
-    place: int
-    state: dict[str, Value]
 
 
 def definitions(promises: Sequence[Promise]) -> str:
     """Return the TLA+ of the search, for a generated trace module."""
-    text = "".join(f"{_name(number)} ==\n    {each.formula}\n" for number, each in enumerate(promises))
+    text = "".join(f"{promise_name(number)} ==\n    {each.formula}\n" for number, each in enumerate(promises))
     for name, kind in {"Init": "initial", "State": "invariant", "Step": "action"}.items():
-        own = [_name(number) for number, each in enumerate(promises) if each.kind == kind]
+        own = [promise_name(number) for number, each in enumerate(promises) if each.kind == kind]
         text += f"Trace{name}Kept == " + " /\\ ".join(own or ["TRUE"]) + "\n"
     return text + _SEARCH
-
-
-def breaking(promises: Sequence[Promise], variables: Sequence[str]) -> tuple[str, str]:
-    """Return definitions and a configuration that search on after a broken promise, and print the first of a behaviour.
-
-    The configuration must be completed with the constants.
-    """
-    state = f"[{', '.join(f'{name} |-> {name}' for name in variables)}]"
-    initially, later = "", ""
-    for number, promise in enumerate(promises):
-        if promise.kind != "action":
-            initially += f"\n    IF ~{_name(number)} THEN <<{number}, 0, {state}>> ELSE"
-        if promise.kind != "initial":
-            holds = _name(number) + ("'" if promise.kind == "invariant" else "")
-            later += f"\n    IF ~({holds}) THEN <<{number}, TraceStepEvent, {state}'>> ELSE"
-    text = _BREAKING.format(
-        initially=f"{initially} <<>>",
-        later=f"{later} <<>>",
-        variables=", ".join(VARIABLES),
-        report=_BROKEN.print("trace", "broken__"),
-    )
-    return text, f"INIT Init__\nNEXT Next__\nVIEW View__\nCONSTRAINT Report__\n{WITHOUT_PROMISES}"
-
-
-def broken_in(printed: Sequence[str], promises: Sequence[Promise]) -> dict[int, Broken]:
-    """Return what a run with `breaking` has found, by the number of the trace."""
-    found = {}
-    for number, text in _BROKEN.found_in(printed):
-        match parse(text):
-            case Function(((_, int(promise)), (_, int(event)), (_, Function(fields)))):
-                state = {cast(Text, name).text: value for name, value in fields}
-                found[number] = Broken(promises[promise], event - 1, state)
-    return found
 
 
 def furthest(printed: Sequence[str]) -> dict[int, int]:
@@ -199,5 +152,6 @@ def furthest(printed: Sequence[str]) -> dict[int, int]:
     return {number: int(cursor) - 1 for number, cursor in FURTHEST.found_in(printed)}
 
 
-def _name(number: int) -> str:
+def promise_name(number: int) -> str:
+    """Return the name of the definition that has the formula of a promise."""
     return f"TracePromise{number}"

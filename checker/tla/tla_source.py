@@ -126,6 +126,16 @@ class Source:
             return self.printer.binding(sorted(expression.free_names)).text(expression)
         return self.quoted(span)
 
+    def span_of(self, formula: Expression) -> Span | None:
+        """Return where a formula is written. For the mere name of a definition, that is where it is defined."""
+        definition = None if formula.operands else self.definitions.get(formula.operator)
+        return definition.body.span if definition else formula.span
+
+    def place(self, formula: Expression) -> str:
+        """Return the file and line of a formula, such as "Lock.tla:17", or "" if it has none."""
+        span = self.span_of(formula)
+        return f"{span.module}.tla:{span.line}" if span else ""
+
     def quoted(self, span: Span) -> str:
         """Return the source text of a span, on one line and without comments."""
         return one_line(without_comments(self.texts[span.module][self.offsets(span)]))

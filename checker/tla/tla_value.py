@@ -67,6 +67,11 @@ def parse(text: str) -> Value:
     return value if rest == len(tokens) else Text(text)
 
 
+def items_of(value: Value) -> list[Value]:
+    """Return the items of a sequence, or none for any other value."""
+    return [item for _, item in value.pairs] if isinstance(value, Function) else []
+
+
 def _value(tokens: list[str], at: int) -> tuple[Value, int]:
     token = tokens[at]
     if token == "{":
@@ -246,6 +251,28 @@ def _show_function(pairs: tuple[tuple[Value, Value], ...], shape: Shape | None, 
 
 
 LINES_MAX: Final = 8
+SHOWN_CHARACTERS_MAX: Final = 400
+
+
+def cut(text: str, characters_max: int = SHOWN_CHARACTERS_MAX) -> str:
+    """Return a text without its middle if it is long. The end of a value is often its most recent part."""
+    half = characters_max // 2
+    return text if len(text) <= characters_max else f"{text[:half]} … {text[-half:]}"
+
+
+def changes(name: str, old: Value, new: Value, shape: Shape | None, decode: Decode) -> list[str]:
+    """Return lines that say how a variable has changed, such as "term[a]: 1 → 2" or "votes: + {b}"."""
+    lines = []
+    for path, before, after, is_set in _differences(name, old, new, shape, decode):
+        if is_set:
+            lines.append(f"{path}: - {before}" if before else f"{path}: + {after}")
+        else:
+            lines.append(f"{path}: {before} → {after}")
+    return _few(lines)
+
+
+def _few(lines: list[str]) -> list[str]:
+    return lines if len(lines) <= LINES_MAX else [*lines[:LINES_MAX], f"and {len(lines) - LINES_MAX} more differences"]
 
 
 def differences(left: Value, operator: str, right: Value, shape: Shape | None, decode: Decode) -> list[str]:
@@ -257,18 +284,28 @@ def differences(left: Value, operator: str, right: Value, shape: Shape | None, d
     """
     lines: list[str] = []
     if operator == "=" and isinstance(left, Set | Function) and type(left) is type(right):
-        lines = list(_differences("", left, right, shape, decode))
+        lines = list(_compared(left, right, shape, decode))
     elif operator == "\\in" and isinstance(left, Set | Function) and isinstance(right, Set) and right.members:
-        found = [(list(_differences("", left, member, shape, decode)), member) for member in right.members]
+        found = [(list(_compared(left, member, shape, decode)), member) for member in right.members]
         lines, nearest = min(found, key=lambda pair: (len(pair[0]), sum(map(len, pair[0]))))
         lines.insert(0, f"the nearest of {len(found)}: {show(nearest, shape, decode)}")
-    return lines if len(lines) <= LINES_MAX else [*lines[:LINES_MAX], f"and {len(lines) - LINES_MAX} more differences"]
+    return _few(lines)
+
+
+def _compared(left: Value, right: Value, shape: Shape | None, decode: Decode) -> Iterator[str]:
+    for path, one, other, is_set in _differences("", left, right, shape, decode):
+        at = f"at {path}: " if path else ""
+        yield (
+            f"{at}only {'left' if one else 'right'} has {one or other}" if is_set else f"{at}left {one}, right {other}"
+        )
 
 
 def _differences(
     path: str, left: Value | None, right: Value | None, shape: Shape | None, decode: Decode
-) -> Iterator[str]:
-    at = f"at {path}: " if path else ""
+) -> Iterator[tuple[str, str, str, bool]]:
+    """Yield each path at which two values differ, both sides there, and whether those are the extra members of sets."""
+    if left == right:
+        return
     shape = shape or Shape()
     if isinstance(left, Function) and isinstance(right, Function):
         lefts, rights = ({_normal(key): item for key, item in side.pairs} for side in (left, right))
@@ -277,13 +314,14 @@ def _differences(
             inner = (shape.fields or {}).get(name, shape.member)
             yield from _differences(f"{path}[{name}]", lefts.get(key), rights.get(key), inner, decode)
     elif isinstance(left, Set) and isinstance(right, Set):
-        for side, own, other in (("left", left, right), ("right", right, left)):
+        for own, other in ((left, right), (right, left)):
             others = set(map(_normal, other.members))
             if only := tuple(member for member in own.members if _normal(member) not in others):
-                yield f"{at}only {side} has {show(Set(only), shape, decode)}"
-    elif left != right:
+                text = show(Set(only), shape, decode)
+                yield (path, text, "", True) if own is left else (path, "", text, True)
+    else:
         sides = ["nothing" if side is None else show(side, shape, decode) for side in (left, right)]
-        yield f"{at}left {sides[0]}, right {sides[1]}"
+        yield path, sides[0], sides[1], False
 
 
 def _normal(value: Value) -> Value:

@@ -8,14 +8,12 @@ carries are equal in both events, or follow from the kind of message.
 A third rule, `begins`, is for restarted processes: they report what they read from disk before anything else.
 """
 
-import dataclasses
 from array import array
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any
 
-from checker.tla.tla_value import Value
 from checker.trace.load import Traces, spelled
 from checker.trace.manifest import EventKind, Manifest
 from checker.trace.pack import Record
@@ -29,15 +27,13 @@ class BrokenRule:
 
     `position` is the event's position in its key's trace, from 0. `rule` is "causes", "carries", "begins", "invariant",
     "property" or, for a value that TLC cannot compare or apply, "mismatch". `text` is the explanation for the user.
-    `formula` is the name of the invariant or property, or the expression that a value does not fit. `state` has
-    the variables in the state that violates it, if they are known.
+    `formula` is the name of the invariant or property, or the expression that a value does not fit.
     """
 
     position: int
     rule: str
     text: str
     formula: str = ""
-    state: Mapping[str, Value] = dataclasses.field(default_factory=dict)
 
 
 class CauseRules:

@@ -171,6 +171,10 @@ class Traces:
         file = self.files[self.source[index]]
         return file.line(index - file.first + 1)
 
+    def raw_lines(self, indices: Sequence[int]) -> list[str]:
+        """Return the lines of these events as the program has written them."""
+        return [self.line(index).decode(errors="replace") for index in indices]
+
     def node(self, index: int) -> str:
         return self.files[self.source[index]].node
 

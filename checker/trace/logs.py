@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
-from itertools import groupby, pairwise
+from itertools import groupby, islice, pairwise
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from msgspec import UNSET
 
 from checker.errors import CannotCheck
 from checker.operations import HISTORY_FILE
+from checker.text import read_lines
 from checker.tla.literals import INTEGER_MAX, from_text
 from checker.trace.clocks import Instant, read_clocks
 from checker.trace.conversion import converted
@@ -126,6 +127,15 @@ class _LogTraces(Traces):
 
     def line(self, index: int) -> bytes:
         return msgspec.json.encode(self.record(index))
+
+    def raw_lines(self, indices: Sequence[int]) -> list[str]:
+        wanted: dict[Path, dict[int, str]] = {}
+        for entry in map(self._entries.__getitem__, indices):
+            wanted.setdefault(entry.path, {})[entry.line] = ""
+        for path, lines in wanted.items():
+            with suppress(CannotCheck):  # the file has changed since it was read
+                lines |= {at: text for at, text in enumerate(islice(read_lines(path), max(lines)), 1) if at in lines}
+        return [wanted[entry.path][entry.line] for entry in map(self._entries.__getitem__, indices)]
 
     def record(self, index: int) -> dict[str, Any]:
         return self._entries[index].record

@@ -85,11 +85,11 @@ class _PlainValues:
         return tla_value.show(value, None, _undecoded)
 
     def false_conjunct(self, formula: Expression, sides: Sequence[Value], of: str) -> Conjunct:
-        text = self._source.text(formula)
+        text, place = self._source.text(formula), self._source.place(formula)
         if len(sides) != 2:
-            return Conjunct(text, False, of=of)
+            return Conjunct(text, False, of=of, place=place)
         found = differences(sides[0], formula.name, sides[1], None, _undecoded)
-        return Conjunct(text, False, self.show("", sides[0]), self.show("", sides[1]), of, found)
+        return Conjunct(text, False, self.show("", sides[0]), self.show("", sides[1]), of, found, place=place)
 
 
 class _EventCopy(probe.InstrumentedCopy):

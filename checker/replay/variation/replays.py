@@ -10,13 +10,11 @@ import msgspec
 from msgspec import UNSET
 
 from checker.errors import CannotCheck
-from checker.replay.actions_taken import own_specification
 from checker.replay.driver import Driver
 from checker.replay.replay import Replay
 from checker.replay.variation.changes import Change, Changes, Event, Sampling, Variant
 from checker.replay.variation.engine import Result
 from checker.tla import counterexample, tlc_config
-from checker.tla.expression import all_of
 from checker.tla.marks import Mark
 from checker.trace.causes import CauseRules
 from checker.trace.load import Traces
@@ -199,11 +197,10 @@ class _AlteredCauses(Traces):
 
 def _watching(driver: Driver) -> tuple[str, str]:
     """Return TLA+ definitions and a configuration that print each position, and go on after a violated invariant."""
-    own, operand = own_specification(driver.source, driver.config), driver.source.printer.operand
-    if own is None or own.next is None:
+    if (own := driver.behaviour) is None:
         raise CannotCheck("the trace module's SPECIFICATION must have the form Init /\\ [][Next]_variables")
-    module = f"Init__ == trace \\in 1..Len(Traces) /\\ {_AT.print('trace')} /\\ {operand(all_of(own.init))}\n"
-    module += f"Next__ == {_AT.print('trace', 'cursor')} /\\ {operand(own.next)}"
+    module = f"Init__ == trace \\in 1..Len(Traces) /\\ {_AT.print('trace')} /\\ {own.init}\n"
+    module += f"Next__ == {_AT.print('trace', 'cursor')} /\\ {own.step}"
     config = tlc_config.without(driver.config, "SPECIFICATION", "INIT", "NEXT", "INVARIANT")
     config += "".join(f"CONSTRAINT {name}\n" for name in tlc_config.names(driver.config, "INVARIANT"))
     return module, f"{config}INIT Init__\nNEXT Next__\n"
