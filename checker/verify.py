@@ -446,6 +446,8 @@ def _notes_on_search(manifest: Manifest, traces: Traces) -> Iterator[str]:
         return
     if traces.open_order:
         yield "the times leave the order of some events open, and any order that fits is accepted"
+        if len(traces.keys) > 1:
+            yield "each key may have an order of its own, so nothing checks that one order fits all keys"
     if manifest.order.by == "clock" and not manifest.order.uncertainty and len(traces.nodes) > 1:
         yield "the nodes' clocks are taken to be exact, so skew can refuse a correct run; see order.uncertainty"
     if manifest.unlogged:

@@ -26,6 +26,14 @@ Evaluated__(n__) ==
 ASSUME TLCSet(9990, {{}})
 ====
 """
+_ON_PATH: Final = Mark("exercised")
+ALONG_PATH: Final = rf"""VARIABLE guards__
+Begin__(k__) == TLCSet(9990, {{}})
+Init__ == TraceSearchInit /\ guards__ = {{}}
+Next__ == TraceSearch /\ guards__' = IF TraceIsLogged THEN guards__ \cup TLCGet(9990) ELSE guards__
+Report__ == cursor <= Len(Traces[trace]) \/ \A n__ \in guards__ : {_ON_PATH.print("n__")}
+"""
+"""TLA+ with which a search reports only what it has evaluated for the logged steps of the behaviour that fits."""
 _CONNECTIVES: Final = (ex.AND, ex.OR, ex.NOT, "=>", "\\equiv", "=", ex.IF, ex.EXISTS, ex.FOR_ALL, ex.LET)
 
 
@@ -59,10 +67,12 @@ class Guards:
             watching[module] = _extending(module, _wrapped(texts[module], own))
         return watching
 
-    def record(self, printed: Iterable[str]) -> None:
+    def record(self, printed: Iterable[str], *, is_along_path: bool = False) -> None:
         """Take note of what TLC has printed in a run with the modules of `watching`."""
         spans = list(self._parts)
-        self._evaluated.update(spans[number] for number, _ in _EVALUATED.found_in(printed))
+        self._evaluated.update(
+            spans[number] for number, _ in (_ON_PATH if is_along_path else _EVALUATED).found_in(printed)
+        )
 
     def unexercised(self) -> Iterator[str]:
         """Yield "Operator: text" for the outermost parts that were not evaluated, in the definitions that were."""

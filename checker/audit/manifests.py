@@ -7,11 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from checker.audit.guards import Guards
+from checker.audit.guards import ALONG_PATH, Guards
 from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.provenance.choice import current_manifest
-from checker.replay import search
 from checker.replay.actions_taken import actions_taken, guessed_actions
 from checker.replay.driver import IN_NEXT, Driver, driver_of
 from checker.replay.replay import Replay
@@ -142,11 +141,15 @@ class _Audit:
         return found
 
     def _watch_guards(self, replay: Replay) -> None:
-        """Replay a run without invariants and without the comparison with Next, which evaluate guards of their own."""
-        texts = self._guards.watching(self.driver.source.texts)
-        config = tlc_config.without(replay.driver.config, "INVARIANT", "PROPERTY") + "\n"
+        """Replay a run without the comparison with Next, which evaluates guards of its own, as invariants do."""
+        texts, is_search = self._guards.watching(self.driver.source.texts), replay.driver.is_search
+        config = tlc_config.without(replay.driver.config, "INVARIANT", "PROPERTY")
+        definitions = "AnyStep__(e__) == TRUE\n"
+        if is_search and (own := replay.driver.behaviour):
+            definitions += f"{ALONG_PATH}View__ == {own.view}"
+            config = f"{replay.driver.pruning}INIT Init__ NEXT Next__ VIEW View__ CONSTRAINT Report__\n"
+            config += "CONSTANT TraceBegin <- Begin__ TraceStepKept = TRUE\n"
         config += f"CONSTANT {IN_NEXT} <- AnyStep__\n" if self.manifest.spec else ""
-        config += search.WITHOUT_PROMISES if replay.driver.is_search else ""
         driver = replace(replay.driver, module=texts[self.manifest.trace_module], config=config)
         with tempfile.TemporaryDirectory(prefix="audit-") as scratch:
             folder = write_modules(texts, Path(scratch))
@@ -156,6 +159,6 @@ class _Audit:
             ) as watched:
                 packer, behaviours = watched.packer, map(replay.behaviour, range(len(replay.traces.keys)))
                 packed = [packer.pack(key, own, packer.records(own)) for key, own in enumerate(behaviours) if own]
-                outcome, _ = watched.run_beside(packed, "TraceGuards", "AnyStep__(e__) == TRUE", "")
-        self._guards.record(outcome.printed)
+                outcome, _ = watched.run_beside(packed, "TraceGuards", definitions, "")
+        self._guards.record(outcome.printed, is_along_path=is_search)
         self._guards_failure = self._guards_failure or outcome.error or ""

@@ -14,6 +14,7 @@ EXIT_CODES: Final = {
         "refused: the summary and report.html say what, and why",
         "could not check: bad input, an inadequate run, a run of other specs or another release, no Java, or no time",
     ),
+    "explain": ExitCodes("the questions are answered", "", "there is no such event, or an expression has no value"),
     "history": ExitCodes(
         "accepted",
         "refused: the output has the operations that cannot be explained",
@@ -47,7 +48,11 @@ At the default of 700, it would search the records of a long run for cycles agai
 """
 
 GROUPS: Final[Groups] = {
-    "Check a run": {"verify": "checker.cli.verify:verify_command", "history": "checker.cli.history:history_command"},
+    "Check a run": {
+        "verify": "checker.cli.verify:verify_command",
+        "explain": "checker.cli.explain:explain_command",
+        "history": "checker.cli.history:history_command",
+    },
     "Work on a spec": {
         "new-spec": "checker.cli.new_spec:new_spec_command",
         "model": "checker.cli.model:model_command",

@@ -59,7 +59,7 @@ def actions_taken(replay: Replay, *, may_replay: bool = True) -> dict[str, bool 
     manifest, config = replay.manifest, replay.driver.config
     source = replay.driver.source
     occurs = {kind: bool(row[ALL]) for kind, row in replay.coverage.table().items()}
-    actions = [each for relation in _relations(replay) for each in named_actions(source, relation)]
+    actions = spec_actions(replay)
     own = replay.driver.specification
     if not actions or own is None or own.next is None:
         return dict(occurs)
@@ -113,16 +113,21 @@ def only_stutters(replay: Replay, taken: Mapping[str, bool | None]) -> bool:
     """
     source = replay.driver.source
     own = replay.driver.behaviour
-    actions = [each for relation in _relations(replay) for each in named_actions(source, relation)]
+    actions = spec_actions(replay)
     steps = source.behind(*(each.closed for each in actions if taken.get(each.name)))
     if not actions or own is None or any(each.operator == ex.PRIME for each in steps):
         return False
     return _noted(replay, {"changes": _changes(replay)})["changes"] is False
 
 
+def spec_actions(replay: Replay) -> list[Disjunct]:
+    """Return the actions of the spec's next-state relation."""
+    return [each for relation in _relations(replay) for each in named_actions(replay.driver.source, relation)]
+
+
 def action_names(replay: Replay) -> set[str]:
     """Return the names of the actions of the spec's next-state relation."""
-    return {each.name for relation in _relations(replay) for each in named_actions(replay.driver.source, relation)}
+    return {each.name for each in spec_actions(replay)}
 
 
 def _changes(replay: Replay) -> Expression:

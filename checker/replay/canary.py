@@ -1,8 +1,6 @@
 """Makes the canary: a prefix of a real trace with one field corrupted. If TLC accepts it, the run gets no verdict."""
 
-from array import array
 from collections.abc import Sequence
-from dataclasses import replace
 
 from msgspec import UNSET
 
@@ -29,10 +27,9 @@ def corrupted(packer: Packer, packed: Sequence[PackedTrace]) -> tuple[int, Packe
                 row[column] = len(packer.traces.nodes) + 1  # trace_data.UNKNOWN; any real one might be allowed
             else:
                 row[column] = packer.ordinals.another(fields[canary.field], row[column])
-            kept = packer.prefix(trace.indices, place + 1)
-            rows = [row if each == place else trace.rows[each] for each in kept]
-            indices = array("l", map(trace.indices.__getitem__, kept))
-            return number, replace(trace, indices=indices, rows=rows, optional=len(kept) - place - 1)
+            prefix = packer.cut(trace, place + 1)
+            prefix.rows[place] = row
+            return number, prefix
     return None
 
 

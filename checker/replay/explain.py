@@ -128,7 +128,8 @@ def _blame_promises(
         evaluated[number], found = broken.evaluated, refused[number]
         if found.place is not None:
             behaviour = replay.behaviour(found.key)
-            text = f"{broken.name} does not hold {'in the initial state' if broken.index is None else 'after it'}"
+            after = "after a step that was guessed before it" if broken.is_guess else "after it"
+            text = f"{broken.name} does not hold {'in the initial state' if broken.index is None else after}"
             position = 0 if broken.index is None else behaviour.index(broken.index)
             refused[number] = replace(found, place=None, broken=BrokenRule(position, broken.rule, text, broken.name))
             last = replay.traces.id(behaviour[found.place])
@@ -161,6 +162,7 @@ def _refusal(
         *titled(f"what {event.node} could have done instead", evaluated.enabled),
         *_neighbours(replay, found.key, position or 0),
         *(_search_lines(replay, found.key, position or 0) if replay.driver.is_search and not broken else ()),
+        *_bound(replay),
         *([f"  {evaluated.note}"] if evaluated.note else []),
     ]
     context = list(_context(replay, found.key, position or 0)) if with_context else []
@@ -186,14 +188,17 @@ def _refusal(
 
 def _search_lines(replay: Replay, key: int, position: int) -> Iterator[str]:
     """Yield lines that say what the search has tried at the furthest event that it has reached."""
-    traces, behaviour, unlogged = replay.traces, replay.behaviour(key), replay.manifest.unlogged
+    traces, behaviour = replay.traces, replay.behaviour(key)
     if traces.open_order:
-        places = traces.open_order.open_after(behaviour, position + 1)
+        places = traces.open_order.rivals(behaviour, position)
         lines = [one_line(replay, behaviour[place]) for place in places[:CAUSES_MAX]]
         lines += [f"and {len(places) - CAUSES_MAX:,} more"] if places[CAUSES_MAX:] else []
         yield from titled("the events that were still open, and were also tried first", lines)
     yield "  this is the furthest point that the search reached, so the cause may be an earlier event"
-    if unlogged:
+
+
+def _bound(replay: Replay) -> Iterator[str]:
+    if unlogged := replay.manifest.unlogged:
         yield f"  at most {counted(unlogged.bound, 'unlogged step')} before each event were tried; see unlogged.bound"
 
 
@@ -207,7 +212,7 @@ def _neighbours(replay: Replay, key: int, position: int) -> Iterator[str]:
     before = behaviour[max(0, position - NEIGHBOURS) : position]
     yield from titled("the events before it, newest first", [one_line(replay, each) for each in reversed(before)])
     if replay.traces.intervals:  # one of them may have been logged too late
-        is_open = set(replay.traces.intervals.open_after(behaviour, position + 1)) if replay.traces.open_order else ()
+        is_open = set(replay.traces.intervals.rivals(behaviour, position))
         after = islice((each for at, each in enumerate(behaviour) if at > position and at not in is_open), EVENTS_AFTER)
         yield from titled("the events after it", [one_line(replay, each) for each in after])
 

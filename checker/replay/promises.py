@@ -36,6 +36,7 @@ class Broken:
     rule: str
     name: str
     index: int | None
+    is_guess: bool
     evaluated: Evaluated
 
 
@@ -72,7 +73,7 @@ def first_broken(replay: Replay, explanations: Sequence[Explanation]) -> list[Br
             break
     for number, text in _BROKEN.found_in(outcome.printed):
         match items_of(parse(text)):
-            case [int(which), int(position), state, why] if number not in found:
+            case [int(which), int(position), bool(is_guess), state, why] if number not in found:
                 explanation, part = explanations[number - 1], parts[which]
                 lines = list(reasons.lines(why, explanation.show, explanation.false_conjunct)) if reasons else []
                 conjunct = Conjunct(part.name, False, differences=lines, place=driver.place(part.formula))
@@ -81,7 +82,7 @@ def first_broken(replay: Replay, explanations: Sequence[Explanation]) -> list[Br
                 shown = {name: explanation.show(name, value) for name, value in values if name in used}
                 evaluated = Evaluated([conjunct], shown, printed=outcome.printed, trace=number)
                 index = explanation.packed.indices[position - 1] if position else None
-                found[number] = Broken(part.rule, part.name, index, evaluated)
+                found[number] = Broken(part.rule, part.name, index, is_guess, evaluated)
     return [found.get(number) for number in range(1, len(explanations) + 1)]
 
 
@@ -103,7 +104,7 @@ def _first(driver: Driver, parts: Sequence[_Part], reasons: Reasons | None, *, i
     """Return TLA+ for the first part that the initial state or a step breaks: its number, event, state and reason."""
     printer, cases = driver.source.printer, ""
     state = f"<<{', '.join(driver.variables)}>>" + ("" if is_initial else "'")
-    event = "0" if is_initial else "TraceStepEvent" if driver.is_search else "cursor"
+    event = "0, FALSE" if is_initial else "TraceStepEvent, ~TraceIsLogged" if driver.is_search else "cursor, FALSE"
     for number, part in enumerate(parts):
         if part.kind != ("action" if is_initial else "initial"):
             prime = "'" if part.kind == "invariant" and not is_initial else ""

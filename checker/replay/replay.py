@@ -35,7 +35,7 @@ from checker.scope import Detail, Release
 from checker.tla import tlc, tlc_config
 from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
-from checker.trace.behaviours import Segment, segments_of
+from checker.trace.behaviours import Segment, initial_events, segments_of
 from checker.trace.causes import BrokenRule, CauseRules
 from checker.trace.load import Traces
 from checker.trace.manifest import Manifest
@@ -284,13 +284,13 @@ class Replay:
 
     def _pack(self, segment: Segment, events: int | None = None) -> PackedTrace:
         indices = segment.indices
-        if events is not None:
+        if events is not None and not self.packer.ordinals.known_first:  # otherwise all values decide the numbers
+            events = max(events, initial_events(self.traces, self.manifest, indices))
             indices = array("l", map(indices.__getitem__, self.packer.prefix(indices, events)))
         packed = self.packer.pack(segment.key, indices, self.packer.records(indices))
-        packed.optional = max(packed.optional, len(indices) - (events or len(indices)))
         if segment.offset:
             packed.initial = 1
-        return packed
+        return packed if events is None else self.packer.cut(packed, events)
 
     def _folder(self, packed: Sequence[PackedTrace]) -> Batch:
         folder = Path(tempfile.mkdtemp(dir=self._scratch.name))

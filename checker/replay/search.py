@@ -1,8 +1,8 @@
 """The search for a behaviour that fits a trace, if the trace leaves the order, some steps or some choices open.
 
 TLC searches depth first, and what it generates last is tried first. It takes the next event by the clock. Only if that
-fails does it guess unlogged steps, as few as possible, and only then does it take another event first. These
-alternatives wait on TLC's stack as one *deferred* state, so a trace that needs none of them costs little.
+fails does it guess unlogged steps, as few as possible, and only then does it take other events first:
+one if that is enough, and otherwise more. These alternatives wait on TLC's stack as one *deferred* state, so a trace that needs none of them costs little.
 
 A state that breaks an invariant is a dead end and not a refusal, because a later event may rule that state out.
 """
@@ -17,8 +17,9 @@ VARIABLES: Final = ("traceAt", "traceLeft", "traceAhead")
 """The variables of the search, besides `cursor`, which is the first event that has not been taken.
 
 - `traceAt` is 0 between events, and otherwise the event that has been begun. In a deferred state it is -1 if guesses
-  before the cursor's event are next, and -2 if other events are.
-- `traceLeft` is the number of steps that may still be guessed before that event.
+  before the cursor's event are next, -2 if one other event is, and -3 if any number of them are.
+- `traceLeft` is the number of steps that may still be guessed before that event. Between events, it is 1 if
+  nothing but the cursor's event is to be tried.
 - `traceAhead` has the events after the cursor that have been taken.
 """
 PRUNING: Final = "CONSTRAINT TraceKept\n"
@@ -78,14 +79,17 @@ TraceSearchInit ==
     /\ TraceFirst
     /\ (traceAt < 0 \/ TraceInitKept \/ TracePrune) = TRUE
 
+\* An audit replaces this.
+TraceBegin(traceK) == TRUE
 TraceTake(traceK) ==
+    /\ TraceBegin(traceK)
     /\ \E e \in {{TraceEvent(traceK)}} :
         /\ \/ e.event \in TraceChoices /\ TraceReplay(e) /\ ToString(TraceVariables') = ToString(TraceVariables)
            \/ TraceReplay(e)
         /\ TraceIsStepOfNext(e) = TRUE
     /\ (traceK > TraceEnding[trace] /\ traceAt <= 0 /\ traceStep' = <<0, 0>> => TraceVariables' # TraceVariables) = TRUE
     /\ (TraceStepKept \/ TracePrune) = TRUE
-    /\ traceLeft' = 0
+    /\ traceLeft' = IF traceAt = -2 /\ traceStep' = <<0, 0>> THEN 1 ELSE 0
     /\ IF traceStep' # <<0, 0>> THEN traceAt' = traceK /\ UNCHANGED <<cursor, traceAhead>>
        ELSE IF traceK > cursor THEN traceAt' = 0 /\ traceAhead' = traceAhead \cup {{traceK}} /\ UNCHANGED cursor
        ELSE \E traceC \in {{TraceUntaken(traceK + 1)}} :
@@ -112,7 +116,7 @@ TraceSearch ==
        ELSE IF TLCGet(9999) = trace THEN FALSE
        ELSE IF traceAt = 0 THEN
             /\ IF cursor > TLCGet(9998) THEN TLCSet(9998, cursor) ELSE TRUE
-            /\ \/ IF TraceBound > 0 THEN TraceDefer(-1, 1) ELSE TraceHasOthers /\ TraceDefer(-2, 0)
+            /\ \/ traceLeft = 0 /\ IF TraceBound > 0 THEN TraceDefer(-1, 1) ELSE TraceHasOthers /\ TraceDefer(-2, 0)
                \/ TraceTake(cursor)
        ELSE IF traceAt > 0 THEN (traceLeft > 0 /\ TraceGuess(traceAt)) \/ TraceTake(traceAt)
        ELSE IF traceAt = -1 THEN
@@ -122,9 +126,10 @@ TraceSearch ==
                \/ TraceGuess(cursor)
        ELSE /\ TraceReport
             /\ \E traceS \in {{TraceOthers}} :
-                \/ /\ traceLeft < TraceBound
+                \/ traceAt = -2 /\ traceS # {{}} /\ TraceDefer(-3, 0)
+                \/ /\ traceAt = -3 /\ traceLeft < TraceBound
                    /\ (\E traceK \in traceS : ENABLED TraceMayGuess(-traceK)) = TRUE
-                   /\ TraceDefer(-2, TraceMore)
+                   /\ TraceDefer(-3, TraceMore)
                 \/ \E traceK \in traceS : IF traceLeft = 0 THEN TraceTake(-traceK) ELSE TraceGuess(-traceK)
     /\ UNCHANGED trace
 

@@ -205,12 +205,12 @@ def _starts(packed: Sequence[PackedTrace]) -> Iterable[str]:
 def _orders(packer: Packer, packed: Sequence[PackedTrace]) -> Iterable[str]:
     """Yield the TLA+ definitions that say in which orders the events of each trace may be taken.
 
-    The first `TraceRequired` events of a trace must be taken, and the first `TraceEnding` are known to have ended.
+    The first `TraceRequired` events of a trace must be taken, and those after `TraceEnding` only to change the state.
     `TraceWindowOf` has the position of each event's `Window` in `TraceWindows`, unless the order is known.
     """
     intervals, numbers = packer.traces.open_order, {Window(): 1}
     yield "TraceRequired == <<" + ",\n".join(str(trace.required) for trace in packed) + ">>\n"
-    ending = (len(trace.rows) - (intervals.pending(trace.indices) if intervals else 0) for trace in packed)
+    ending = (len(trace.rows) - (intervals.idle_if_unchanged(trace.indices) if intervals else 0) for trace in packed)
     yield "TraceEnding == <<" + ",\n".join(map(str, ending)) + ">>\n"
     traces = []
     for trace in packed:

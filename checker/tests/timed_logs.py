@@ -26,4 +26,4 @@ def must_precede(first: Line, second: Line, timing: Timing) -> bool:
     gap = second["at"] - late - first["end"]
     if first["node"] != second["node"]:
         return bool(gap > 2 * timing.uncertainty)
-    return bool(gap > 0 if late else gap >= 0)
+    return bool(gap > 0 if late or timing.has_ends else gap >= 0)

@@ -39,7 +39,7 @@ class Disjunct:
             formula = (
                 ex.built_in(ex.EXISTS, formula, bounds=[each])
                 if isinstance(each, Bound)
-                else ex.all_of([each, formula])
+                else ex.all_of([formula, each] if each.is_action else [each, formula])
             )
         return formula
 
@@ -47,7 +47,8 @@ class Disjunct:
 def named_actions(source: Source, relation: Expression) -> list[Disjunct]:
     r"""Return the actions of a next-state relation, in the order of the text.
 
-    The relation is split at `\/`, inside `\E` and LET, and behind guards. A definition is split too if it is only a
+    The relation is split at `\/`, inside `\E` and LET, and behind guards. What the whole relation conjoins to a choice
+    among named actions, such as the update of a history variable, becomes part of their context. A definition is split too if it is only a
     group, which means that it has several alternatives, and at least one of them is a named action. For example,
 
         Next == Tick \/ \E n \in Node : up[n] /\ Serve(n)        Serve(n) == Read(n) \/ Write(n)
@@ -114,6 +115,12 @@ def calling(formula: Expression, action: str) -> Expression | None:
     return ex.any_of(found) if found else None
 
 
+def _is_group(source: Source, formula: Expression) -> bool:
+    """Return whether a formula is a choice among several actions, all of which have names."""
+    inner = list(_actions(source, formula, ()))
+    return len(inner) > 1 and all(each.formula.kind == Kind.DEFINITION for each in inner)
+
+
 def _actions(source: Source, formula: Expression, context: Context, *, is_whole: bool = False) -> Iterator[Disjunct]:
     match formula.operator, formula.operands:
         case ex.OR, parts:
@@ -121,11 +128,14 @@ def _actions(source: Source, formula: Expression, context: Context, *, is_whole:
                 yield from _actions(source, part, context)
         case ex.AND, (*guards, last) if not any(each.is_action for each in guards):
             yield from _actions(source, last, (*context, *guards), is_whole=is_whole)
+        case ex.AND, parts if is_whole and len(groups := [each for each in parts if _is_group(source, each)]) == 1:
+            yield from _actions(source, groups[0], (*context, *(each for each in parts if each is not groups[0])))
         case ex.EXISTS, (body,):
             yield from _actions(source, body, (*context, *formula.bounds))
         case _ if formula.is_action:
             expanded = source.expanded(formula)
-            inner = list(_actions(source, expanded, context)) if expanded else []
+            is_joint = is_whole and expanded is not None and expanded.operator == ex.AND
+            inner = list(_actions(source, expanded, context, is_whole=is_joint)) if expanded else []
             is_named = formula.kind == Kind.DEFINITION
             may_be_group = len(inner) > 1 or is_whole or not is_named
             if may_be_group and any(each.formula.kind == Kind.DEFINITION for each in inner):

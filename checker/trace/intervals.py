@@ -59,6 +59,21 @@ class Intervals:
         """Return the number of events at the end of a sequence that need not take effect."""
         return next((count for count, index in enumerate(reversed(indices)) if self.ends[index] != NEVER), len(indices))
 
+    def idle_if_unchanged(self, indices: Sequence[int]) -> int:
+        """Return the number of `pending` events if none must follow another, so that each matters only by its step."""
+        pending = set(indices[len(indices) - self.pending(indices) :])
+        return len(pending) if all(pending.isdisjoint(self.before[index]) for index in pending) else 0
+
+    def rivals(self, indices: Sequence[int], place: int) -> list[int]:
+        """Return the positions of the later events of a sequence that may come before the one at `place`."""
+        following, rivals = {indices[place]}, []
+        for other in self.open_after(indices, place + 1):
+            if following.isdisjoint(self.before[indices[other]]):
+                rivals.append(other)
+            else:
+                following.add(indices[other])
+        return rivals
+
     def open_after(self, indices: Sequence[int], count: int) -> list[int]:
         """Return the positions of those events of a sequence that may come before one of its first `count`."""
         end = self.ends[indices[count - 1]]
@@ -101,6 +116,7 @@ def narrowed(
     before: Sequence[Sequence[int]],
     causal: Sequence[int],
     keys: Sequence[int],
+    own: Sequence[Sequence[int]] | None,
 ) -> Intervals:
     """Return the intervals that remain if each event follows those `before` it. `starts` and `ends` are changed.
 
@@ -109,6 +125,7 @@ def narrowed(
     Args:
         causal: All events, each after those that it must follow.
         keys: The number of each event's key, which is negative if it has none.
+        own: `Intervals.before`, or None if it must be derived by following `before` through other keys.
     """
     for index in causal:
         for other in before[index]:
@@ -119,20 +136,32 @@ def narrowed(
         for other in before[index]:
             ends[other] = min(ends[other], ends[index])
     order = sorted(causal, key=ends.__getitem__)
-    ranks = [0] * len(order)
+    own = own or _within_keys(starts, ends, before, order, keys)
+    ranks, last, is_open = [0] * len(order), dict[int, int](), False
+    for rank, index in enumerate(order):
+        ranks[index], key = rank, keys[index]
+        if key >= 0:
+            overlaps = key in last and ends[last[key]] >= starts[index]
+            is_open |= ends[index] == NEVER or (overlaps and last[key] not in own[index])
+            last[key] = index
+    return Intervals(starts, ends, order, ranks, own, is_open)
+
+
+def _within_keys(
+    starts: Sequence[Instant],
+    ends: Sequence[Instant],
+    before: Sequence[Sequence[int]],
+    order: Sequence[int],
+    keys: Sequence[int],
+) -> list[Sequence[int]]:
     own: list[Sequence[int]] = [()] * len(order)
     passed: list[Sequence[int]] = [()] * len(order)  # the latest ancestors of each key, which may be the event itself
-    last: dict[int, int] = {}
-    is_open = False
-    for rank, index in enumerate(order):
-        ranks[index], key, start = rank, keys[index], starts[index]
+    for index in order:
+        key, start = keys[index], starts[index]
         live = {each for other in before[index] for each in passed[other] if ends[each] >= start}
         own[index] = [each for each in live if keys[each] == key]
         passed[index] = [*(each for each in live if keys[each] != key), index] if key >= 0 else list(live)
-        if key >= 0:
-            is_open |= ends[index] == NEVER or (key in last and ends[last[key]] >= start and last[key] not in live)
-            last[key] = index
-    return Intervals(starts, ends, order, ranks, own, is_open)
+    return own
 
 
 def _windows(opens: Sequence[int], after: Sequence[tuple[int, ...]]) -> list[Window]:
@@ -148,10 +177,13 @@ def _windows(opens: Sequence[int], after: Sequence[tuple[int, ...]]) -> list[Win
         else:
             latest[first] = max(latest[first], place)
     windows, long, far = [], set[int](), tuple[tuple[int, int], ...]()
+    edges = set[int]()  # each position that is in `long` although the previous one is not, or the reverse
     for place, reach in enumerate(accumulate(latest, max)):
-        if place in long or place in beginning:
-            long = long.union(beginning.get(place, ())) - {place}
-            firsts, lasts = (sorted(each + 1 for each in long if each + step not in long) for step in (-1, 1))
-            far = tuple(zip(firsts, lasts, strict=True))
+        if changed := [*beginning.get(place, ()), *([place] if place in long else [])]:
+            for each in changed:
+                long ^= {each}
+                edges ^= {each, each + 1}
+            bounds = sorted(edges)
+            far = tuple((first + 1, past) for first, past in zip(bounds[::2], bounds[1::2], strict=True))
         windows.append(Window(place - opens[place], after[place], reach - place, far))
     return windows

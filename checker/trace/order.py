@@ -10,7 +10,8 @@ import heapq
 import random
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby, pairwise
 
 from msgspec import UNSET
@@ -96,40 +97,55 @@ def intervals_of(traces: Traces, manifest: Manifest) -> Intervals | None:
         duration(lateness.get(kind, 0), f"{manifest.path}: order.late", of_numbers=of_numbers) for kind in traces.kinds
     ]
     earliest = [begin - late[kind] for begin, kind in zip(begins, traces.kind, strict=True)]
-    before = [list(traces.causes_of(index)) for index in indices]
-    chains = _chains(traces)
-    for first, past in chains:
-        if order.end or order.late:
-            pairs = _by_own_clock(range(first, past), earliest, begins, finishes, 2 * error)
-        else:
-            pairs = pairwise(range(first, past))
-        for earlier, later in pairs:
-            before[later].append(earlier)
+    # A client's calls follow each other, but the spans of a service need not.
+    is_sequential = not order.end or bool(manifest.log and manifest.log.format == "history")
+
+    def linked(sequences: Iterable[Sequence[int]]) -> list[list[int]]:
+        before = [list(traces.causes_of(index)) for index in indices]
+        for own in sequences:
+            by_clock = _by_own_clock(own, earliest, begins, finishes, 2 * error, is_sequential=is_sequential)
+            for earlier, later in by_clock if order.end or order.late else pairwise(own):
+                before[later].append(earlier)
+        return before
+
+    chains, own = _chains(traces), None
+    before = linked(range(first, past) for first, past in chains)
+    if not traces.causes:  # only its node orders an event, so each key's order can be read from its own events
+        by_key = defaultdict[tuple[str, int], list[int]](list)
+        for index, group in enumerate(zip(nodes, traces.key, strict=True)):
+            by_key[group].append(index)
+        own = before if len(by_key) == len(chains) else linked(by_key.values())
     if order.end or order.late:
         chains = [[index, index + 1] for index in indices]
     causal = _earliest_first(traces, finishes, chains, before.__getitem__)
     starts, ends = [each - error for each in earliest], [each + error for each in finishes]
-    return narrowed(starts, ends, before, causal, traces.key)
+    return narrowed(starts, ends, before, causal, traces.key, own)
 
 
 def _by_own_clock(
-    indices: range, earliest: Sequence[Instant], begins: Sequence[Instant], ends: Sequence[Instant], reach: Instant
+    indices: Sequence[int],
+    earliest: Sequence[Instant],
+    begins: Sequence[Instant],
+    ends: Sequence[Instant],
+    reach: Instant,
+    *,
+    is_sequential: bool,
 ) -> Iterator[tuple[int, int]]:
     """Yield the pairs of one node's events whose order its clock shows, without most that follow from others.
 
-    The error of a clock does not separate its own times, so pairs that are up to `reach` apart must be listed. At the
-    very same time, the earlier line comes first, unless the other may have been logged late.
+    The error of a clock does not separate its own times, so pairs that are up to `reach` apart must be listed. If
+    `is_sequential` is true, an event also follows one that ends just as it begins, unless it may have been logged late.
     """
     own = sorted(indices, key=lambda index: (ends[index], begins[index]))
     times = [ends[index] for index in own]
     for place, index in enumerate(own):
-        find = bisect_left if earliest[index] < begins[index] else bisect_right
+        find = bisect_right if is_sequential and earliest[index] == begins[index] else bisect_left
         implied = earliest[index] - reach
         for at in reversed(range(find(times, earliest[index], 0, place))):
             if times[at] < implied:
                 break
             yield own[at], index
-            if earliest[own[at]] == times[at]:
+            if is_sequential and earliest[own[at]] == times[at]:
                 break
             implied = max(implied, earliest[own[at]])
 

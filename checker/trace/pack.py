@@ -5,7 +5,7 @@
 
 from array import array
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any, Final
 
@@ -163,6 +163,13 @@ class Packer:
         resumed = renumbered(state, self._shape, self.ordinals.tables) if state and self._shape else ""
         pending = self.traces.open_order.pending(indices) if self.traces.open_order else 0
         return PackedTrace(key, indices, rows, self._params_of(indices, records), initial, resumed, pending)
+
+    def cut(self, trace: PackedTrace, count: int) -> PackedTrace:
+        """Return the `prefix` of a packed trace, whose values keep their numbers. It has all initial events."""
+        count = min(max(count, trace.initial), len(trace.rows))
+        kept = self.prefix(trace.indices, count)
+        indices, rows = array("l", map(trace.indices.__getitem__, kept)), list(map(trace.rows.__getitem__, kept))
+        return replace(trace, indices=indices, rows=rows, optional=len(kept) - min(count, trace.required))
 
     def prefix(self, indices: "array[int]", count: int) -> list[int]:
         """Return the positions of the first `count` events, and then of the later ones that may come before these.

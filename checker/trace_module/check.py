@@ -67,11 +67,7 @@ def verify_logs(
     began_s, run = time.monotonic(), str(files[0]) if len(files) == 1 else counted(len(files), "log")
     with ThreadPoolExecutor(options.jvms or os.cpu_count()) as pool:
         try:
-            tool = tlc.locate(options.tlc_jar).depth_first()
-            tool = replace(tool, java_options=(*tool.java_options, _COMPOSITION))
-            module = read_module(
-                tool, wanted.trace_module, wanted.config, wanted.position, options.libraries, wanted.set_aside
-            )
+            module = module_of(wanted, options)
             check, accepted = _check_logs(module, files, wanted, pool, options.timeout_s, notify)
             checks = [check, audit(accepted, pool)] if audit and check.status == "accepted" else [check]
         except CannotCheck as error:
@@ -87,9 +83,16 @@ def verify_logs(
         notes=[] if audit else ["the trace module decides what is compared; `checker audit` shows what it leaves out"],
         inputs=Inputs(tuple(map(str, files))),
         replay=ReplayDetails(spec=module.name, traces=len(files), canary=None),
-        scope=Scope([tool.release], [msgspec.structs.replace(module.scope, actions=accepted.actions)]),
+        scope=Scope([module.inputs.tool.release], [msgspec.structs.replace(module.scope, actions=accepted.actions)]),
         stages={"total": round(time.monotonic() - began_s, 2)},
     )
+
+
+def module_of(wanted: ModuleOptions, options: Options) -> TraceModule:
+    """Read a trace module for the TLC that the options select. Raises CannotCheck."""
+    tool = tlc.locate(options.tlc_jar).depth_first()
+    tool = replace(tool, java_options=(*tool.java_options, _COMPOSITION))
+    return read_module(tool, wanted.trace_module, wanted.config, wanted.position, options.libraries, wanted.set_aside)
 
 
 def _check_logs(
