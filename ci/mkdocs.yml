@@ -45,6 +45,7 @@ nav:
           - Check a history without a spec: verify/histories.md
           - Write traces from your program: verify/emitters.md
           - Check an unmodified system: verify/unmodified-systems.md
+          - Debug a refusal: verify/debugging.md
           - Run an existing trace module: verify/trace-modules.md
           - Audit a manifest or a trace module: verify/audit.md
           - Model-check a spec: verify/tlc.md
