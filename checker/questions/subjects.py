@@ -45,8 +45,8 @@ class Subject(Protocol):
     position: int
     window: tuple[int, int]
     source: Source
-    variables: Sequence[str]
-    actions: Sequence[Disjunct]
+    variables: list[str]
+    actions: list[Disjunct]
     shapes: dict[str, Shape]
     decode: Decode
     notes: list[str]
@@ -138,7 +138,7 @@ class OfModule:
     def __init__(self, module: TraceModule, log: Log, position: int) -> None:
         self._module, self._log = module, log
         self.position, self.window, self.source = position, (position, position + 1), module.source
-        self.variables = module.source.variables
+        self.variables = list(module.source.variables)
         relation = module.source.named("Next") if "Next" in module.source.levels else module.next
         self.actions = named_actions(module.source, relation)
         self.shapes, self.notes = dict[str, Shape](), list[str]()

@@ -158,6 +158,13 @@ class Driver:
                 return one_line("\n".join([*lines[:-1], lines[-1][:end]])[start - 1 :])
         return ""
 
+    def undetermined(self, error: str) -> str:
+        """Return a sentence on the variable to which an action gives no next value, if that has caused an error."""
+        named = re.search(r"identifier (\w+) is either undefined|is not assigned: (\w+)", error)
+        if named is None or (name := named[1] or named[2]) not in self.variables:
+            return ""
+        return f"its action does not determine {name}', or reads it too early; add a conjunct such as UNCHANGED {name}"
+
     def quote(self, error: str) -> str:
         """Return text to append to an error of TLC, which quotes the line of the generated module that the error cites.
 

@@ -90,8 +90,8 @@ class Reasons:
                 cases = "".join(f"IF {test} THEN {each}\nELSE " for test, each in zip(tests, reasons, strict=False))
                 return f"({cases}{reasons[-1]})"
             case ex.IF, (condition, *branches):
-                then, otherwise = (self._why(each, printer, is_true=is_true) for each in branches)
-                return f"(IF {printer.operand(condition)} THEN {then}\nELSE {otherwise})"
+                first, second = (self._why(each, printer, is_true=is_true) for each in branches)
+                return f"(IF {printer.operand(condition)} THEN {first}\nELSE {second})"
             case ex.EXISTS | ex.FOR_ALL, _ if is_true == (formula.operator == ex.EXISTS) and formula.bounds[0].members:
                 return self._witness(formula, printer, is_true=is_true)
         body = self._source.expanded(formula) if len(self._points) < self._limit else None

@@ -38,7 +38,7 @@ from checker.tla.mismatch import mismatch
 from checker.trace.behaviours import Segment, initial_events, segments_of
 from checker.trace.causes import BrokenRule, CauseRules
 from checker.trace.load import Traces
-from checker.trace.manifest import Manifest
+from checker.trace.manifest import GENERATED_MODULE, Manifest
 from checker.trace.pack import PackedTrace, Packer, Record
 from checker.trace.states import State, Symbols
 
@@ -72,6 +72,7 @@ _ACCEPTED, _AT, _END = Mark("accepted"), Mark("at"), Mark("end")
 _PRINT_AT: Final = _AT.print("trace", "cursor")
 _REPORTS_ACCEPTANCE: Final = f"TraceEnded__ == cursor <= Len(Traces[trace]) \\/ {_ACCEPTED.print('trace')}"
 _IN_INVARIANT = re.compile(r"Evaluating (?:invariant|action property) .* failed")
+_GENERATED_POSITION = re.compile(rf"^\d+\. Line .* in (?:{GENERATED_MODULE}|{REPLAYED})\n?", re.MULTILINE)
 _VARIABLE = re.compile(r"^/\\ (\w+) = (\d+)$", re.MULTILINE)
 
 
@@ -422,7 +423,9 @@ class Replay:
     def _reason(self, batch: Batch, outcome: tlc.TlcResult) -> str:
         """Describe why TLC failed and, if it was evaluating an event, which one."""
         reason = outcome.violated or outcome.error or f"exit code {outcome.exit_code}"
-        if self.manifest.spec is not None:
+        if undetermined := self.driver.undetermined(reason):
+            reason = undetermined
+        elif self.manifest.spec is not None:
             reason += self.driver.quote(reason)
             if outcome.timed_out and self.manifest.spec.check_next:
                 reason += "; if Next has many choices, spec.check_next = false saves time"
@@ -431,10 +434,11 @@ class Replay:
         if self.driver.is_search and outcome.is_exhausted:
             number, cursor = [(0, 0), *((n, int(at)) for n, at in search.FURTHEST.found_in(outcome.printed))][-1]
             what = "the search got no further than this event; narrow [order] or [unlogged], or allow more time"
-        elif self.driver.is_search:
+        elif self.driver.is_search and not undetermined:
             what += " or one that overlaps it, on a branch that may be wrong; guard the expression"
             if expression := self.driver.failed_expression(reason):
                 what += f" `{expression}`"
+        reason = _GENERATED_POSITION.sub("", reason)
         if batch.canary is not None and number > len(batch.events):
             number = batch.segments.index(batch.canary_segment) + 1
         if 0 < number <= len(batch.events) and 0 < cursor <= len(batch.events[number - 1]):

@@ -1,8 +1,9 @@
 """The search for a behaviour that fits a trace, if the trace leaves the order, some steps or some choices open.
 
 TLC searches depth first, and what it generates last is tried first. It takes the next event by the clock. Only if that
-fails does it guess unlogged steps, as few as possible, and only then does it take other events first:
-one if that is enough, and otherwise more. These alternatives wait on TLC's stack as one *deferred* state, so a trace that needs none of them costs little.
+fails does it guess unlogged steps, as few as possible, and only then does it take other events first: one if that is
+enough, and otherwise more. These alternatives wait on TLC's stack as one *deferred* state, so a trace that needs none
+of them costs little.
 
 A state that breaks an invariant is a dead end and not a refusal, because a later event may rule that state out.
 """

@@ -48,8 +48,9 @@ def named_actions(source: Source, relation: Expression) -> list[Disjunct]:
     r"""Return the actions of a next-state relation, in the order of the text.
 
     The relation is split at `\/`, inside `\E` and LET, and behind guards. What the whole relation conjoins to a choice
-    among named actions, such as the update of a history variable, becomes part of their context. A definition is split too if it is only a
-    group, which means that it has several alternatives, and at least one of them is a named action. For example,
+    among named actions, such as the update of a history variable, becomes part of their context. A definition is split
+    too if it is only a group, which means that it has several alternatives, and at least one of them is a named action.
+    For example,
 
         Next == Tick \/ \E n \in Node : up[n] /\ Serve(n)        Serve(n) == Read(n) \/ Write(n)
 

@@ -38,7 +38,16 @@ class SpecModel(Model):
         with tempfile.TemporaryDirectory(prefix="history-") as folder:
             write_history(History(operations), file := Path(folder, HISTORY_FILE))
             # `checker verify` itself runs models, so it cannot be imported here.
-            command = [sys.executable, "-P", "-m", "checker", "verify", file, "--manifest", self._manifest, "--json"]
+            command = [
+                sys.executable,
+                "-P",
+                "-m",
+                "checker",
+                "verify",
+                str(file),
+                f"--manifest={self._manifest}",
+                "--json",
+            ]
             done = subprocess.run(command, capture_output=True, check=False)
         try:
             verdict = msgspec.json.decode(done.stdout, type=Verdict)

@@ -2,6 +2,7 @@
 
 import random
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -40,7 +41,7 @@ def manifest(tmp_path: Path) -> Path:
 
 def operations(rng: random.Random, key: str) -> list[Operation]:
     """Return a few overlapping operations of a register, whose reads are sometimes stale."""
-    made, values = [], [None]
+    made, values = [], list[int | None]([None])
     for number in range(8):
         function, new = rng.choice(["write", "cas", "read", "read"]), rng.randrange(4)
         outcome: Outcome = rng.choice(["ok", "ok", "ok", "ok", "unknown", "failed"])
@@ -50,7 +51,7 @@ def operations(rng: random.Random, key: str) -> list[Operation]:
         if function != "read" and (outcome == "ok" or (outcome == "unknown" and rng.random() < 0.5)):
             values.append(new)
         name, at = f"{key}-{number}", 10 * number + 20
-        times = {"invoke_us": at - rng.randrange(1, 14), "return_us": at + rng.randrange(1, 14)}
+        times: dict[str, Any] = {"invoke_us": at - rng.randrange(1, 14), "return_us": at + rng.randrange(1, 14)}
         made.append(
             Operation(
                 id=name,

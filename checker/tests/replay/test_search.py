@@ -45,6 +45,7 @@ Fetch.action = ["Fetch(e.node)", "len'[e.node] = e.k"]
 Commit.action = ["Commit", "commit' = e.k"]
 Has.action = ["len[e.node] = e.k", "UNCHANGED TraceVariables"]
 Either.action = '(Write \/ Fetch("m")) /\ e.k = 0'
+Half.action = ["len' = len", "e.k = 0"]
 Look.action = ["<<TRUE>>[len[e.node]]", "UNCHANGED TraceVariables"]
 """
 FETCHES = """unlogged = { actions = ['Fetch("m")', 'Fetch("n")'], bound = 2 }"""
@@ -240,3 +241,35 @@ def test_the_audit_reports_guesses_and_tries_open_orders(tmp_path: Path) -> None
     gaps = {each.explanation.split('"')[1] for each in verdict.anomalies}
     assert verdict.reasons == [] and "guess Fetch" in gaps
     assert gaps.isdisjoint({"field Write.k", "field Fetch.k", "drop Write", "swap Fetch", "swap Write"})
+
+
+@pytest.mark.deep
+def test_an_action_that_leaves_a_variable_open_is_named(tmp_path: Path) -> None:
+    [reason] = checked(tmp_path, "p Write 1 1, p Half 0 2").reasons
+    assert ":2: TLC cannot evaluate this event: its action does not determine commit'" in reason
+
+
+@pytest.mark.deep
+def test_unknown_outcomes_are_not_used_up_on_the_way_to_the_one_that_is_needed(tmp_path: Path) -> None:
+    count = 20
+    lines = [{"node": f"w{k}", "event": "Set", "to": "p", "k": k, "at": k, "end": None} for k in range(1, count + 1)]
+    lines += [{"node": "p", "event": "Has", "k": k, "at": 900 - 9 * k, "end": 901 - 9 * k} for k in range(count, 0, -1)]
+    run, options = prepared(tmp_path, lines, spec="check_next = false", order='end = "end"')
+    assert options.manifest
+    with options.manifest.open("a") as file:
+        file.write(
+            """Set.action = ["len' = [len EXCEPT ![e.to] = e.k]", "UNCHANGED commit"]\nSet.fields.to = "node" """
+        )
+    verdict = verify(run, options)
+    assert verdict.status == "accepted" and verdict.replay.distinct_states < count**2
+
+
+@pytest.mark.deep
+def test_the_audit_does_not_count_a_guard_that_only_a_rejected_order_has_evaluated(tmp_path: Path) -> None:
+    run, options = prepared(
+        tmp_path, log("m Sees 0 5, p Write 1 5, m Has 0 9"), spec="definitions = 'Seen(k) == len[\"p\"] = 0 => k = 77'"
+    )
+    assert options.manifest
+    with options.manifest.open("a") as file:
+        file.write('Sees.action = ["Seen(e.k)", "UNCHANGED TraceVariables"]')
+    assert any('"guard Seen: k = 77"' in each.explanation for each in audit_runs([run], {}, options).anomalies)

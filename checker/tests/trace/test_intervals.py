@@ -64,11 +64,11 @@ def test_the_orders_are_those_of_brute_force(
 ) -> None:
     monkeypatch.setattr("checker.trace.intervals.NEAR_MIN", near_min)
     rng = random.Random(f"{timing} {near_min}")
-    for _ in range(12):
+    for has_causes in (True, False) * 6:
         lines: list[Line] = []
         for number, end in enumerate(sorted(rng.choices(range(4, 12), k=6))):
             event, node = rng.choice(["Write", "Commit", "Other"] if number else ["Write"]), rng.choice("abc")
-            causes = rng.sample(range(number), k=int(number > 0 and rng.random() < 0.3))
+            causes = rng.sample(range(number), k=int(has_causes and number > 0 and rng.random() < 0.4))
             at = end - rng.choice([1, 2, 4]) * timing.has_ends
             lines.append({"id": number, "event": event, "node": node, "at": at, "end": end, "cause": causes})
         pairs = [(a["id"], b["id"]) for a, b in combinations(lines, 2) if must_precede(a, b, timing)]
@@ -84,6 +84,11 @@ def write(number: int, node: str, at: object, **fields: object) -> Line:
 def test_a_cause_and_a_nodes_own_order_overrule_the_clock(tmp_path: Path) -> None:
     lines = [write(0, "a", 50), write(1, "a", 10), write(2, "b", 20, cause=[1]), write(3, "c", 30)]
     assert allowed(tmp_path, lines, "uncertainty = 1") == {(3, 0, 1, 2)}
+
+
+def test_a_child_span_may_end_as_its_parent_begins(tmp_path: Path) -> None:
+    lines = [write(0, "a", 5, end=5, cause=[1]), write(1, "a", 5, end=7)]
+    assert allowed(tmp_path, lines, 'end = "end"') == {(1, 0)}
 
 
 def test_a_duration_with_a_unit_applies_to_dates(tmp_path: Path) -> None:
