@@ -442,16 +442,21 @@ def _has_only_traces(directory: Path) -> bool:
 
 def _notes_on_search(manifest: Manifest, traces: Traces) -> Iterator[str]:
     """Yield notes on the freedom that the manifest gives TLC, or that a clock may need."""
+    if manifest.unlogged:
+        yield f"TLC may guess up to {counted(manifest.unlogged.bound, 'unlogged step')} before each event"
+    if pending := traces.intervals and traces.intervals.pending(traces.intervals.order):
+        yield f"{counted(pending, 'event')} had no end, and may have been left out"
     if manifest.log and manifest.log.format == "history":
         return
+    if delayed := traces.intervals and traces.intervals.delayed:
+        first = traces.place(delayed[0])
+        yield f"the time of {counted(len(delayed), 'event')} contradicts a cause or an earlier line, first at {first}"
     if traces.open_order:
         yield "the times leave the order of some events open, and any order that fits is accepted"
         if len(traces.keys) > 1:
             yield "each key may have an order of its own, so nothing checks that one order fits all keys"
     if manifest.order.by == "clock" and not manifest.order.uncertainty and len(traces.nodes) > 1:
         yield "the nodes' clocks are taken to be exact, so skew can refuse a correct run; see order.uncertainty"
-    if manifest.unlogged:
-        yield f"TLC may guess up to {counted(manifest.unlogged.bound, 'unlogged step')} before each event"
 
 
 def _notes_on_mapping(manifest: Manifest, found: Unconstrained) -> Iterator[str]:

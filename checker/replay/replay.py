@@ -157,7 +157,7 @@ class Replay:
         self.manifest = manifest
         self.traces = traces
         self.driver = driver or driver_of(manifest)
-        if traces.open_order:
+        if traces.intervals:  # also without any overlap, so that a chance tie changes nothing else
             self.driver = self.driver.searching()
         self._tool = tool.depth_first() if self.driver.is_search else tool
         self._needs_canary = bool(manifest.canaries) or manifest.spec is None
@@ -433,7 +433,7 @@ class Replay:
         what = "TLC cannot evaluate this event"
         if self.driver.is_search and outcome.is_exhausted:
             number, cursor = [(0, 0), *((n, int(at)) for n, at in search.FURTHEST.found_in(outcome.printed))][-1]
-            what = "the search got no further than this event; narrow [order] or [unlogged], or allow more time"
+            what = "the search got no further than this event; leave less open, or allow more time"
         elif self.driver.is_search and not undetermined:
             what += " or one that overlaps it, on a branch that may be wrong; guard the expression"
             if expression := self.driver.failed_expression(reason):

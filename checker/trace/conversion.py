@@ -1,6 +1,7 @@
 """Runs the Python file that `log.convert` names, which turns the records of a whole run into events."""
 
 import hashlib
+import json
 import sys
 import traceback
 from collections.abc import Iterator, Sequence
@@ -33,6 +34,8 @@ def converted(file: Path, records: Sequence[Record], places: Sequence[str]) -> I
         try:
             text = msgspec.json.encode(pair[1]).decode()
             require_shallow(text, file)
+            if "null" in text:  # msgspec writes that for NaN too
+                json.dumps(pair[1], allow_nan=False, default=str)
         except (TypeError, ValueError, RecursionError, CannotCheck) as error:
             raise CannotCheck(f"{places[index]}: {file} made an event that is not JSON: {error}") from error
         yield index, msgspec.json.decode(text)

@@ -46,6 +46,7 @@ class Intervals:
         ranks: The position of each event in `order`.
         before: The events of the same key that an event must follow although their intervals overlap.
         is_open: Whether the events of any key have more than one order.
+        delayed: The events whose times contradict their causes, or the earlier lines of their node.
     """
 
     starts: Sequence[Instant]
@@ -54,6 +55,7 @@ class Intervals:
     ranks: Sequence[int]
     before: Sequence[Sequence[int]]
     is_open: bool
+    delayed: Sequence[int]
 
     def pending(self, indices: Sequence[int]) -> int:
         """Return the number of events at the end of a sequence that need not take effect."""
@@ -127,10 +129,12 @@ def narrowed(
         keys: The number of each event's key, which is negative if it has none.
         own: `Intervals.before`, or None if it must be derived by following `before` through other keys.
     """
+    delayed = []
     for index in causal:
         for other in before[index]:
             starts[index] = max(starts[index], starts[other])
         if ends[index] < starts[index]:
+            delayed.append(index)
             ends[index] = max(starts[other] if ends[other] == NEVER else ends[other] for other in before[index])
     for index in reversed(causal):
         for other in before[index]:
@@ -144,7 +148,7 @@ def narrowed(
             overlaps = key in last and ends[last[key]] >= starts[index]
             is_open |= ends[index] == NEVER or (overlaps and last[key] not in own[index])
             last[key] = index
-    return Intervals(starts, ends, order, ranks, own, is_open)
+    return Intervals(starts, ends, order, ranks, own, is_open, delayed)
 
 
 def _within_keys(

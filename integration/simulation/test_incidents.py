@@ -16,8 +16,9 @@ QUICK: Final = ("node-with-a-failed-disk-is-replaced",)
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.gate) for name in INCIDENTS]
 )
-def test_the_unmutated_server_keeps_its_promise(name: str, tmp_path: Path) -> None:
-    assert [run_case(Case(seed, "incidents", name), tmp_path).found for seed in (1, 2)] == [(), ()]
+def test_the_unmutated_server_keeps_its_promise(name: str, tmp_path: Path, is_small: bool) -> None:
+    for seed in (1,) if is_small else (1, 2):
+        assert run_case(Case(seed, "incidents", name), tmp_path).found == ()
 
 
 def test_each_incident_has_a_mutant() -> None:

@@ -1,6 +1,7 @@
 """Checks a history against a TLA+ spec, which a manifest with `log.format = "history"` maps the operations to."""
 
 import re
+import secrets
 import subprocess
 import sys
 import tempfile
@@ -11,7 +12,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.model import Model
-from checker.operations import HISTORY_FILE, History, Operation, write_history
+from checker.operations import History, Operation, write_history
 from checker.verdict import Anomaly, Verdict
 
 
@@ -35,8 +36,9 @@ class SpecModel(Model):
         self._manifest = manifest.absolute()
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        name = secrets.token_hex(8)  # no key or value has it, so each occurrence names an operation
         with tempfile.TemporaryDirectory(prefix="history-") as folder:
-            write_history(History(operations), file := Path(folder, HISTORY_FILE))
+            write_history(History(operations), file := Path(folder, name))
             # `checker verify` itself runs models, so it cannot be imported here.
             command = [
                 sys.executable,
@@ -53,7 +55,7 @@ class SpecModel(Model):
             verdict = msgspec.json.decode(done.stdout, type=Verdict)
         except msgspec.DecodeError:
             raise CannotCheck(f"the replay failed: {done.stderr.decode(errors='replace')[-400:]}") from None
-        place = re.compile(rf"(?:{re.escape(folder)}/)?{re.escape(HISTORY_FILE)}:(\d+)")
+        place = re.compile(rf"(?:{re.escape(folder)}/)?{name}:(\d+)")
 
         def with_ids(text: str) -> str:
             return place.sub(lambda line: f"#{operations[int(line[1]) - 1].id}", text)

@@ -84,6 +84,8 @@ def write(number: int, node: str, at: object, **fields: object) -> Line:
 def test_a_cause_and_a_nodes_own_order_overrule_the_clock(tmp_path: Path) -> None:
     lines = [write(0, "a", 50), write(1, "a", 10), write(2, "b", 20, cause=[1]), write(3, "c", 30)]
     assert allowed(tmp_path, lines, "uncertainty = 1") == {(3, 0, 1, 2)}
+    traces, _ = loaded(tmp_path, lines, "uncertainty = 1")
+    assert traces.intervals and [traces.record(index)["id"] for index in traces.intervals.delayed] == [1, 2]
 
 
 def test_a_child_span_may_end_as_its_parent_begins(tmp_path: Path) -> None:
