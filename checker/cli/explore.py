@@ -36,7 +36,8 @@ def explore_command(
     """Search a spec onwards from where a run ended.
 
     TLC starts from the final states of the run's traces, and checks whether anything that could have happened next
-    violates an invariant. With fewer end states, each is searched more deeply.
+    violates an invariant. With fewer end states, each is searched more deeply. If several behaviours fit a trace, only
+    one of them gives its end state.
 
     Example: checker explore runs/latest --ends 1 --states 500000
     """
