@@ -54,7 +54,7 @@ class SpecModel(Model):
         try:
             verdict = msgspec.json.decode(done.stdout, type=Verdict)
         except msgspec.DecodeError:
-            raise CannotCheck(f"the replay failed: {done.stderr.decode(errors='replace')[-400:]}") from None
+            raise CannotCheck(f"the replay failed: {done.stderr.decode(errors='backslashreplace')[-400:]}") from None
         place = re.compile(rf"(?:{re.escape(folder)}/)?{name}:(\d+)")
 
         def with_ids(text: str) -> str:
