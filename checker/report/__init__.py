@@ -1,6 +1,7 @@
 """The reports of any verdict: a text summary, verdict.json, JUnit XML, and one self-contained HTML page.
 
-For the page, evidence.py reads the run, timeline.py lays out the pictures, and page.py fills the templates.
+For the page, evidence.py reads the run, timeline.py and performance.py lay out the pictures, explorer.py prepares the
+events through which the reader can step, and page.py fills the templates.
 """
 
 from collections.abc import Sequence

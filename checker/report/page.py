@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from checker.history.catalog import describe
 from checker.operations import History, Operation, describe_outcomes
 from checker.replay.coverage import ALL
-from checker.report import sequence, summary
+from checker.report import explorer, performance, sequence, summary
 from checker.report.evidence import Evidence
-from checker.report.timeline import Timeline, draw_refusal, interval
+from checker.report.timeline import Timeline, interval
 from checker.terminal import one_line
 from checker.verdict import RUN, TRACE, Verdict
 
@@ -39,7 +39,9 @@ def templates() -> "Environment":
     from jinja2 import Environment, PackageLoader, StrictUndefined  # slow to import, and most commands need no page
 
     loader = PackageLoader("checker", "report")
-    return Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True)
+    environment = Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True)
+    environment.policies["json.dumps_kwargs"] = {}  # the default would sort the fields of events
+    return environment
 
 
 def as_html(verdict: Verdict, evidence: Evidence) -> str:
@@ -60,7 +62,8 @@ def as_html(verdict: Verdict, evidence: Evidence) -> str:
             timeline=timeline,
             overview=timeline.draw_run([each for check in verdict.checks for each in check.anomalies[:SHOWN_MAX]]),
             describe=in_words,
-            draw_refusal=draw_refusal,
+            explorer=explorer,
+            OUTCOMES=performance.OUTCOMES,
             interval=interval,
             ALL=ALL,
             SHOWN_MAX=SHOWN_MAX,

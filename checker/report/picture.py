@@ -38,6 +38,14 @@ class Dot:
 
 
 @dataclass(frozen=True, slots=True)
+class Path:
+    """Many points or segments in one element. `commands` is in the syntax of SVG's attribute `d`."""
+
+    commands: str
+    css: str
+
+
+@dataclass(frozen=True, slots=True)
 class Label:
     x: float
     y: float
@@ -47,13 +55,14 @@ class Label:
 
 @dataclass(slots=True)
 class Picture:
-    """The shapes of one SVG image, drawn in this order: rectangles, lines, dots, labels."""
+    """The shapes of one SVG image, drawn in this order: rectangles, lines, paths, dots, labels."""
 
     width: float
     height: float
     describes: str
     rects: list[Rect] = field(default_factory=list)
     lines: list[Line] = field(default_factory=list)
+    paths: list[Path] = field(default_factory=list)
     dots: list[Dot] = field(default_factory=list)
     labels: list[Label] = field(default_factory=list)
 
@@ -67,9 +76,14 @@ class TimeAxis:
     left: float
     right: float
 
+    @property
+    def span_us(self) -> int:
+        """The length of the axis, which is at least 1."""
+        return max(self.end_us - self.start_us, 1)
+
     def x(self, at_us: float) -> float:
         """Return the x coordinate of a time. A time outside the axis is moved to the nearer end."""
-        share = (at_us - self.start_us) / max(self.end_us - self.start_us, 1)
+        share = (at_us - self.start_us) / self.span_us
         return round(self.left + (self.right - self.left) * min(max(share, 0.0), 1.0), 1)
 
     def extent(self, start_us: int, end_us: int | None) -> tuple[float, float]:
@@ -82,8 +96,7 @@ class TimeAxis:
 
     def ticks_us(self, wanted: int = 9) -> list[int]:
         """Return about `wanted` evenly spaced round times on the axis, in microseconds."""
-        span_us = max(self.end_us - self.start_us, 1)
-        step_us = next((step for step in NICE_STEPS_US if span_us / step <= wanted), span_us // wanted)
+        step_us = next((step for step in NICE_STEPS_US if self.span_us / step <= wanted), self.span_us // wanted)
         first = -(-self.start_us // step_us)
         return [number * step_us for number in range(first, self.end_us // step_us + 1)]
 

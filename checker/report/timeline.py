@@ -1,12 +1,13 @@
-"""Lays out the pictures of a report: the whole run, the witness of an anomaly, and what led to a refused event."""
+"""Lays out the pictures of a report: the whole run, its latency and throughput, and the witness of an anomaly."""
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from checker.operations import Fault, History, Operation
+from checker.report import performance
 from checker.report.evidence import Evidence
 from checker.report.picture import Dot, Label, Line, Picture, Rect, TimeAxis
-from checker.verdict import Anomaly, RefusedEvent, ShownEvent
+from checker.verdict import Anomaly
 
 WIDTH: Final = 1180.0
 LEFT: Final = 130.0
@@ -14,13 +15,10 @@ RIGHT: Final = WIDTH - 36
 LANE_HEIGHT: Final = 16.0
 NODE_HEIGHT: Final = 26.0
 WITNESS_HEIGHT: Final = 34.0
-EVENT_HEIGHT: Final = 21.0
 BARS_MAX: Final = 2500
 LANES_MAX: Final = 40
 NEIGHBOURS_MAX: Final = 12
 CAPTION_CHARACTERS_MAX: Final = 76
-FIELDS_CHARACTERS_MAX: Final = 150
-VALUE_CHARACTERS_MAX: Final = 24
 HUES: Final = 6
 
 
@@ -45,6 +43,8 @@ class Timeline:
 
     `sample` has the operations that are drawn. A long run is thinned out evenly, and operations with an unknown outcome
     have a quota of their own. `hues` maps each function, such as "put", to the CSS class of its colour.
+    `has_durations` is false if there are no operations, or if their times only number the entries of a history that
+    was recorded without a clock.
     """
 
     def __init__(self, evidence: Evidence, describe: Callable[[Operation], str]) -> None:
@@ -56,6 +56,12 @@ class Timeline:
         self._evidence = evidence
         self._fault_hues = _hues(map(_kind, evidence.history.faults))
         self._describe = describe
+        times_us = [at_us for fault in evidence.history.faults for at_us in (fault.start_us, fault.end_us)]
+        if evidence.run.epoch_ms_at_zero_us is not None or not operations:
+            times_us += [evidence.at_us(event.time_ms) for event in evidence.events]
+        self._axis = TimeAxis(*_span(operations, times_us), LEFT, RIGHT)
+        entries = 2 * len(operations) + 4 * len(evidence.history.faults)
+        self.has_durations = bool(operations) and self._axis.span_us > entries
 
     def draw_run(self, anomalies: Sequence[Anomaly]) -> Picture:
         """Return a picture of the whole run, with a lane for each node and client, and `anomalies` highlighted."""
@@ -64,10 +70,7 @@ class Timeline:
         clients = list(dict.fromkeys(each.client for each in (*suspects, *self.sample)))[:LANES_MAX]
         clients.sort(key=lambda client: (len(client), client))
         nodes = sorted({*evidence.run.nodes, *(event.node for event in evidence.events)})
-        times_us = [at_us for fault in faults for at_us in (fault.start_us, fault.end_us)]
-        if evidence.run.epoch_ms_at_zero_us is not None or not self.sample:
-            times_us += [evidence.at_us(event.time_ms) for event in evidence.events]
-        axis = TimeAxis(*_span([*suspects, *self.sample], times_us), LEFT, RIGHT)
+        axis = self._axis
         height = NODE_HEIGHT * len(nodes) + LANE_HEIGHT * len(clients)
         picture, top = self._frame(axis, faults, height, "Faults, events and operations over time")
         for row, node in enumerate(nodes):
@@ -78,6 +81,14 @@ class Timeline:
             for operations in (self.sample, suspects):
                 own = (each for each in operations if each.client == client)
                 picture.rects += [self._bar(each, axis, y + 3, operations is suspects) for each in own]
+        return picture
+
+    def draw_performance(self) -> Picture:
+        """Return plots of latency and throughput, on the time axis of `draw_run`. Requires `has_durations`."""
+        history, height = self._evidence.history, performance.HEIGHT + 14
+        picture, top = self._frame(self._axis, history.faults, 2 * height, "Latency and throughput over time")
+        performance.draw_latency(picture, self._axis, top, history.operations)
+        performance.draw_throughput(picture, self._axis, top + height + 8, history.operations)
         return picture
 
     def draw_witness(self, anomaly: Anomaly) -> Picture:
@@ -119,6 +130,8 @@ class Timeline:
             x, title = axis.x(evidence.at_us(event.time_ms)), f"{node}.{event.incarnation}.{event.seq} {event.event}"
             picture.lines.append(Line(x, y - 6, x, y + 6, "tick start" if event.seq == 1 else "tick", title))
         for refused in (each.event for each in anomalies if each.event and each.event.id.startswith(f"{node}.")):
+            if not refused.time_ms:
+                continue
             x = axis.x(evidence.at_us(refused.time_ms))
             picture.lines.append(Line(x, 0, x, picture.height - 22, "refused"))
             picture.dots.append(Dot(x, y, 5, "refused", f"refused: {refused.id} {refused.action}"))
@@ -133,50 +146,6 @@ class Timeline:
         colour = "suspect" if is_suspect else self.hues.get(operation.function, "hue0")
         title = f"{operation.key} {self._describe(operation)}, {interval(operation.invoke_us, operation.return_us)}"
         return Rect(x, y, width, 10, f"op {colour} {operation.outcome}", title.strip())
-
-
-def draw_refusal(refused: RefusedEvent) -> Picture:
-    """Return a picture of the events around a refused event, with a line from each event to its causes.
-
-    Each event has a row, and each node a column. `refused.context` must include the refused event.
-    """
-    rows, top = refused.context, 26.0
-    nodes = sorted({event.node for event in rows})
-    column = min(64.0, 420.0 / len(nodes))
-    x_of = {node: 30 + column * number for number, node in enumerate(nodes)}
-    text_x, bottom = 30 + column * len(nodes), top + EVENT_HEIGHT * len(rows)
-    points = {event.id: (x_of[event.node], top + EVENT_HEIGHT * (row + 0.5)) for row, event in enumerate(rows)}
-    causes = next(event.cause for event in rows if event.id == refused.id)
-    omitted = _constant_fields(rows)
-    picture = Picture(WIDTH, bottom + 6, "What led to the refused event, and what came after it")
-    for node, x in x_of.items():
-        picture.labels.append(Label(x, 16, node, "lane middle"))
-        picture.lines.append(Line(x, top, x, bottom, "track"))
-    for event in rows:
-        x, y = points[event.id]
-        role = "refused" if event.id == refused.id else "cause" if event.id in causes else ""
-        if role:
-            picture.rects.append(Rect(0, y - EVENT_HEIGHT / 2 + 1, WIDTH, EVENT_HEIGHT - 2, f"row {role}"))
-        picture.lines += [Line(*points[cause], x, y, f"edge {role}") for cause in event.cause if cause in points]
-        picture.dots.append(Dot(x, y, 5 if role else 4, f"event {role}", f"{event.id} {event.kind}"))
-        picture.labels.append(Label(text_x, y + 4, event.id, "id"))
-        picture.labels.append(Label(text_x + 96, y + 4, event.kind, f"kind {role}"))
-        picture.labels.append(Label(text_x + 186, y + 4, _fields(event, omitted), "fields"))
-    return picture
-
-
-def _constant_fields(rows: Sequence[ShownEvent]) -> set[str]:
-    """Return the names of the fields that occur at least three times, always with the same value."""
-    values: dict[str, list[str]] = {}
-    for event in rows:
-        for name, value in event.fields.items():
-            values.setdefault(name, []).append(value)
-    return {name for name, seen in values.items() if len(seen) > 2 and len(set(seen)) == 1}
-
-
-def _fields(event: ShownEvent, omitted: Collection[str]) -> str:
-    shown = (f"{name} {_cut(text, VALUE_CHARACTERS_MAX)}" for name, text in event.fields.items() if name not in omitted)
-    return _cut("   ".join(shown), FIELDS_CHARACTERS_MAX)
 
 
 def _neighbours(anomaly: Anomaly, history: History) -> list[Operation]:

@@ -4,11 +4,14 @@ import json
 import re
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from checker import report
+from checker.operations import Fault, History, Operation, Outcome
+from checker.report import explorer
 from checker.tests.conftest import LockRun
 from checker.verdict import (
     HISTORY,
@@ -43,7 +46,7 @@ def refusal_of(key: str, event: str, file: str) -> Anomaly:
         line=3,
         position=2,
         action="Take",
-        conjuncts=[Conjunct("fence > last", False, "5", "15", "Take(n = a)"), Conjunct("free", True)],
+        conjuncts=[Conjunct("free", True), Conjunct("fence > last", False, "5", "15", place="Lock.tla:17")],
         causes=[event],
         context=[ShownEvent(event, "a", "Take", fields={key: key})],
     )
@@ -61,14 +64,32 @@ def run(tmp_path: Path) -> LockRun:
     return run
 
 
-def written(run: LockRun, verdict: Verdict) -> str:
+def written(run: LockRun, verdict: Verdict, history: History | None = None) -> str:
     out = run.path / "report.html"
-    report.write_reports(verdict, run.path)
+    report.write_reports(verdict, run.path, history=history)
     return out.read_text(encoding="utf-8")
 
 
+def operation(invoke_us: int, return_us: int | None, outcome: Outcome = "ok", error: str = "") -> Operation:
+    return Operation(
+        id=invoke_us, client="c", function="get", outcome=outcome, invoke_us=invoke_us, return_us=return_us, error=error
+    )
+
+
+def plotted(page: str, plot: str) -> dict[str, list[tuple[float, float]]]:
+    """Return the points of a plot, by outcome."""
+    paths = re.findall(rf'<path d="([^"]*)" class="{plot} (\w+)"', page)
+    return {name: [(float(x), float(y)) for x, y in re.findall(r"[ML]([\d.]+) ([\d.]+)", d)] for d, name in paths}
+
+
+def height_of(page: str, label: str) -> float:
+    """Return the y coordinate of the line in a plot's scale that has this label."""
+    return float(re.findall(rf'y="([\d.]+)" class="axis end">{label}<', page)[0]) - 4
+
+
 def test_a_report_fetches_nothing(run: LockRun) -> None:
-    page = written(run, verdict_of())
+    page = written(run, verdict_of([refusal_of("door", "a.1.2", "a.1.ndjson")]))
+    assert "default-src 'none'" in page
     assert re.findall(r"""(?:src|href)\s*=\s*["'](?!#)[^"']*|url\(|@import|<link""", page) == []
 
 
@@ -96,12 +117,46 @@ def test_the_report_gives_the_reason_why_a_run_is_unchecked(run: LockRun) -> Non
     assert "there is no Java" in written(run, verdict_of(reasons=["there is no Java"]))
 
 
-def test_a_refusal_shows_the_false_condition_with_both_sides_and_the_event(run: LockRun) -> None:
-    refused = [refusal_of("door", "a.1.2", "a.1.ndjson")]
-    page = written(run, verdict_of(refused=refused))
-    row = next(row for row in re.findall(r"<tr.*?</tr>", page, re.S) if "fence &gt; last" in row)
-    assert all(f">{value}<" in re.sub(r"\s+", "", row) for value in ("5", "15"))
-    assert "a.1.2" in page and "a.1.ndjson:3" in page
+def test_a_refusal_begins_with_the_false_condition_its_place_and_its_values(run: LockRun) -> None:
+    page = written(run, verdict_of([refusal_of("door", "a.1.2", "a.1.ndjson")]))
+    words = " ".join(re.sub(r"<[^>]*>", " ", page.partition("</header>")[2].partition("</summary>")[2]).split())
+    assert words.startswith("False fence &gt; last Lock.tla:17 left 5 right 15") and "a.1.ndjson:3" in words
+
+
+def test_large_states_shorten_the_window_and_its_first_event_still_has_every_variable() -> None:
+    large = "x" * (explorer.WINDOW_BYTES_MAX // 3)
+    context = [ShownEvent(str(number), "a", "Take", state={"log": f"{number}{large}"}) for number in range(1, 6)]
+    context[0] = replace(context[0], state={"log": "", "owner": "a"})
+    window: Any = explorer.embedded(RefusedEvent(id="5", action="Take", position=5, context=context))
+    assert [event["id"] for event in window["events"]] == ["3", "4", "5"] and window["refused"] == 2
+    assert window["events"][0]["state"] == {"log": f"3{large}", "owner": "a"}
+
+
+def test_the_latency_plot_keeps_each_outlier_and_outcome_and_merges_equal_dots(run: LockRun) -> None:
+    usual = [operation(number * 100, number * 100 + 1000) for number in range(5000)]
+    rare = [operation(7, 1_000_007), operation(8, 10_008, "failed"), operation(9, 100_009, "failed", "refused")]
+    history = History([*usual, *rare, operation(11, None, "unknown")], [Fault(name="kill", start_us=500_000)])
+    page = written(run, verdict_of(), history).partition('id="performance"')[2]
+    dots = plotted(page, "latency")
+    labels = {"ok": ["1 s", "1 ms"], "declined": ["10 ms"], "failed": ["100 ms"], "unknown": ["no response"]}
+    for outcome, expected in labels.items():
+        heights = sorted({y for _, y in dots[outcome]})
+        assert heights == pytest.approx([height_of(page, label) for label in expected], abs=2)
+    assert len(dots["ok"]) < 400 and 'class="shade hue0"><title>kill' in page
+
+
+def test_the_throughput_plot_has_the_rate_of_responses(run: LockRun) -> None:
+    times_us = [*range(500, 1_000_000, 1000), *range(1_000_500, 2_000_000, 2000)]
+    history = History([operation(0, 1), *(operation(at_us, at_us + 1) for at_us in times_us[1:])])
+    page = written(run, verdict_of(), replace(history, faults=[Fault(name="kill", start_us=0, end_us=2_000_000)]))
+    heights = [y for _, y in plotted(page, "throughput")["ok"]]
+    assert heights == [height_of(page, "1,000")] * 100 + [height_of(page, "500")] * 100
+
+
+def test_a_history_without_a_clock_has_no_plots(tmp_path: Path) -> None:
+    report.write_reports(verdict_of(), tmp_path, history=History([operation(1, 2), operation(3, 4)]))
+    page = (tmp_path / "report.html").read_text()
+    assert 'id="timeline"' in page and 'id="performance"' not in page
 
 
 def test_the_number_of_events_drawn_is_given_in_whole_sentences(run: LockRun) -> None:
