@@ -55,7 +55,7 @@ def test_a_refusal_names_its_line_its_false_conjunct_and_the_state(tmp_path: Pat
     for text in ("bad.ndjson:4: Serve, event 3 of 3", "FALSE  ticket[c] = served + 1", "ticket: (a: 1, b: 2, c: 0)"):
         assert text in done.stdout and text in (tmp_path / "report.html").read_text()
     assert "What happened" not in (tmp_path / "report.html").read_text(), "these logs have no timeline to draw"
-    page = re.sub(r"(?s)<style.*?</style>|<[^>]*>", " ", (tmp_path / "report.html").read_text())
+    page = re.sub(r"(?s)<(style|script).*?</\1>|<[^>]*>", " ", (tmp_path / "report.html").read_text())
     assert not re.findall(r".*\b(?:key|node)s?\b.*", done.stdout + page)
 
 
