@@ -16,6 +16,8 @@ REGISTER: Final = 9980
 """The register of TLC that counts the printed states."""
 PARSED_CHARS_MAX: Final = 600_000
 """The text of changed values that `state_changes` takes apart. The earliest events beyond it only name what changed."""
+VALUE_CHARS_MAX: Final = 4_000
+"""The length at which a value in the state of a `ShownEvent` loses its middle."""
 _VISITED: Final = Mark("path")
 _PLACE: Final = re.compile(r"<<\s*(\d+),\s*(\d+),\s*(-?\d+),\s*\{([^}]*)\},")
 _STRING: Final = re.compile(r'"((?:[^"\\]++|\\.)*+)"')
@@ -130,7 +132,7 @@ def state_changes(
     for number, (before, after) in enumerate(pairwise(states)):
         changed = [name for name in after if after[name] != before[name]]
         state = {
-            name: cut(show(name, parsed[text]) if text in parsed else text)
+            name: cut(show(name, parsed[text]) if text in parsed else text, VALUE_CHARS_MAX)
             for name, text in after.items()
             if not number or name in changed
         }
