@@ -72,7 +72,7 @@ def explain_command(
     accepted or refused. The current specs are used, and nothing is written.
 
     Example: checker explain runs/broken
-             checker explain runs/broken --at n1.1.22 --eval 'promised[1]' --when 'promised[1]'
+             checker explain runs/broken --at n2.1.29 --eval 'promised' --when 'promised[2]'
              checker explain --trace-module Trace.tla log.ndjson --at 90
     """
     options = Options(manifest, tlc_jar, 1, timeout_s, libraries=tuple(libraries or ()), more_dirs=tuple(paths[1:]))

@@ -11,7 +11,7 @@ from checker.errors import CannotCheck
 from checker.questions.subjects import Subject
 from checker.replay.explain import RAW_CHARACTERS_MAX, titled
 from checker.replay.path import Moment
-from checker.scope import counted
+from checker.scope import counted, listed
 from checker.tla import expression as ex
 from checker.tla import tla_value
 from checker.tla.actions import Disjunct
@@ -21,7 +21,11 @@ from checker.tla.tla_value import Set, Shape, Text, cut, items_of, parse
 
 ENABLED_TIMEOUT_S: Final = 20.0
 ARGUMENTS_SHOWN: Final = 6
-_CONTEXT: Final = re.compile(r"\n?(?:The error occurred when TLC was evaluating|The behavior up to).*", re.DOTALL)
+_INFINITE: Final = frozenset(("Nat", "Int", "Real", "STRING", "Seq"))
+_CONTEXT: Final = re.compile(
+    r"^TLC threw an unexp.*?Exception\s*:|(?:The error occurred when TLC was evaluating|The behavior up to).*",
+    re.DOTALL,
+)
 
 
 class Change(msgspec.Struct, frozen=True):
@@ -111,7 +115,7 @@ def ask(subject: Subject, expressions: Sequence[str], watched: Sequence[str], ti
 def _evaluated(subject: Subject, moment: Moment, expressions: Sequence[str], timeout_s: float | None) -> Sequence[str]:
     moments, error = subject.walk(moment.cursor, moment.cursor, expressions, timeout_s)
     if (same := next((each for each in moments if each[:2] == moment[:2]), None)) is None:
-        raise CannotCheck(f"TLC cannot evaluate {cut(one_line(expressions[0]), 80)}: {_short(error)}")
+        raise CannotCheck(_short(error) if expressions[1:] else f"{cut(expressions[0], 80)}: {_short(error)}")
     return same.texts
 
 
@@ -127,11 +131,15 @@ def _last_change(subject: Subject, moment: Moment, expression: str, timeout_s: f
 
 
 def _add_enabled(answer: Answer, subject: Subject, moment: Moment) -> None:
-    actions = [each for each in subject.actions if subject.source.can_print(each.closed)]
+    actions = [each for each in subject.actions if _is_enumerable(subject.source, each)]
+    if others := dict.fromkeys(each.name for each in subject.actions if each not in actions):
+        answer.notes.append(f"TLC cannot try all arguments of {listed(list(others))}, which may have been enabled")
+    if not actions:
+        return
     try:
         texts = _evaluated(subject, moment, [_arguments(subject.source, each) for each in actions], ENABLED_TIMEOUT_S)
     except CannotCheck as error:
-        answer.notes.append(f"the enabled actions are not known: {str(error).partition(': ')[2]}")
+        answer.notes.append(f"the enabled actions are not known: {cut(str(error))}")
         return
     for action, found in zip(actions, map(parse, texts), strict=True):
         names = [ex.spelling(name) for each in action.context if isinstance(each, Bound) for name in each.names]
@@ -147,7 +155,14 @@ def _add_enabled(answer: Answer, subject: Subject, moment: Moment) -> None:
         more = f"; and {len(calls) - ARGUMENTS_SHOWN:,} more" if calls[ARGUMENTS_SHOWN:] else ""
         arguments = f" for {'; '.join(calls[:ARGUMENTS_SHOWN])}{more}" if names else ""
         answer.enabled += [subject.source.text(action.formula) + arguments] if calls else []
-    answer.enabled = answer.enabled or ["none"]
+    answer.enabled = answer.enabled or ([] if others else ["none"])
+
+
+def _is_enumerable(source: Source, action: Disjunct) -> bool:
+    """Return whether the quantifiers around an action have sets, and no sign shows that one of them is infinite."""
+    sets = [each.members for each in action.context if isinstance(each, Bound)]
+    behind = source.behind(*filter(None, sets))
+    return all(sets) and source.can_print(action.closed) and not any(each.operator in _INFINITE for each in behind)
 
 
 def _arguments(source: Source, action: Disjunct) -> str:

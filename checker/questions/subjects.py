@@ -12,6 +12,7 @@ from checker.replay.evaluate import Words
 from checker.replay.explain import one_line
 from checker.replay.path import Moment
 from checker.replay.replay import Replay
+from checker.tla import tlc_config
 from checker.tla.actions import Disjunct, named_actions
 from checker.tla.tla_source import Source
 from checker.tla.tla_value import Decode, Shape, parse_shape
@@ -69,7 +70,8 @@ class OfManifest:
         if (own := driver.behaviour) is None:
             raise CannotCheck("the trace module's SPECIFICATION must have the form Init /\\ [][Next]_variables")
         self._replay, self._behaviour, self._own = replay, behaviour, own
-        self.position, self.source, self.variables = position, driver.source, driver.variables
+        self.position, self.variables = position, driver.variables
+        self.source = driver.source.without(tlc_config.assignments(driver.config))
         self.actions, self.notes = spec_actions(replay), list[str]()
         self.window = position, position + 1
         if intervals:

@@ -242,9 +242,13 @@ def _context(replay: Replay, key: int, position: int) -> Iterator[ShownEvent]:
 def _action(replay: Replay, kind: str) -> tuple[str, str]:
     """Return the place and the text of the first action outside the trace module that a kind of event calls."""
     source, waiting = replay.driver.source, [replay.manifest.kinds[kind].replay]
+    own = {
+        replay.manifest.trace_module,
+        *(source.definitions[each].module for each in waiting if each in source.definitions),
+    }
     for name in waiting:  # the list grows
         definition = source.definitions.get(name)
-        if definition and definition.module != replay.manifest.trace_module and (span := definition.body.span):
+        if definition and definition.module not in own and (span := definition.body.span):
             lines = source.texts[span.module].split("\n")[: span.last_line]
             head = next((at for at in reversed(range(span.line)) if "==" in lines[at]), span.line - 1)
             return f"{span.module}.tla:{head + 1}", cut("\n".join(lines[head:]), ACTION_CHARACTERS_MAX)

@@ -173,7 +173,7 @@ class Traces:
 
     def raw_lines(self, indices: Sequence[int]) -> list[str]:
         """Return the lines of these events as the program has written them."""
-        return [self.line(index).decode(errors="replace") for index in indices]
+        return [self.line(index).decode(errors="backslashreplace") for index in indices]
 
     def node(self, index: int) -> str:
         return self.files[self.source[index]].node

@@ -102,7 +102,7 @@ def test_the_primed_conjunct_that_fails_is_named_with_the_variables_in_it(verdic
 
 def test_a_false_guard_is_shown_with_the_arguments_of_its_action(verdict: Verdict) -> None:
     assert first_false(verdict, "guard") == Conjunct(
-        "s # t", False, "a", "a", "Send(s = a, t = a)", calls=("Send(e.node, e.to)",)
+        "s # t", False, "a", "a", "Send(s = a, t = a)", calls=("Send(e.node, e.to)",), place="Relay.tla:22"
     )
 
 

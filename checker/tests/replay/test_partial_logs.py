@@ -93,9 +93,9 @@ def test_a_trace_with_open_choices_is_refused_where_no_choice_fits(tmp_path: Pat
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("rest", [[], [event("Look", 2)]], ids=["at the end", "in the canary's prefix"])
-def test_a_depth_first_search_reports_a_violated_invariant(tmp_path: Path, rest: list[Line]) -> None:
-    verdict = checked(tmp_path, [FINISH, event("Note", 6), *rest], BRANCHING, canary("Look", "v"))
+@pytest.mark.parametrize("field", ["Note.v", "Look.v"], ids=["at the canary", "in the canary's prefix"])
+def test_a_depth_first_search_reports_a_violated_invariant(tmp_path: Path, field: str) -> None:
+    verdict = checked(tmp_path, [FINISH, event("Note", 6), event("Look", 2)], BRANCHING, canary(*field.split(".")))
     assert (refused(verdict), verdict.reasons) == ({"all events": ("invariant", 2)}, [])
 
 
