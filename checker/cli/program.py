@@ -113,7 +113,8 @@ def run_program(app: typer.Typer, name: str, describe: Callable[[str], str]) -> 
         try:
             from checker.terminal import echo
 
-            echo(describe(unexpected(error)), err=True)
+            if not isinstance(error.__context__, BrokenPipeError):  # the reader has gone, as `head` does
+                echo(describe(unexpected(error)), err=True)
         finally:  # the output may be closed
             sys.exit(_FAILED)
 

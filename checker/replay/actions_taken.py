@@ -23,6 +23,7 @@ from checker.tla.expression import Bound, Expression, Kind, canonical
 from checker.tla.marks import Mark
 from checker.tla.tla_source import Source
 from checker.tla.tla_value import Set, parse
+from checker.trace.manifest import GENERATED_MODULE
 from checker.trace.pack import PackedTrace
 
 EVENTS_MAX: Final = 20_000
@@ -101,8 +102,21 @@ def guessed_actions(replay: Replay) -> list[str]:
         if any(step.repeat for step in kind.transition.steps):
             steps = zip(kind.transition.steps, source.definitions[kind.replay].conjuncts[-1].operands, strict=True)
             formulas |= {f"{kind.name}.steps.{at}": each for at, (step, each) in enumerate(steps, 1) if step.repeat}
-    called = {place: names & {each.operator for each in source.behind(formula)} for place, formula in formulas.items()}
-    return sorted({name for place, own in called.items() for name in own or [place]})
+    found = set[str]()
+    for place, formula in formulas.items():
+        called = _outermost_actions(source, formula)
+        found |= (called & names) or {name for name in names if called & source.used_by([name])} or {place}
+    return sorted(found)
+
+
+def _outermost_actions(source: Source, formula: Expression) -> set[str]:
+    """Return the spec's operators on steps that a formula of the manifest calls, directly or by its own definitions."""
+    called, waiting = set[str](), [formula]
+    for each in (each for body in waiting for each in body.walk()):  # the list grows
+        if (definition := source.definitions.get(each.operator)) and each.is_action and each.name not in called:
+            called.add(each.name)
+            waiting += [definition.body] if definition.module == GENERATED_MODULE else []
+    return {name for name in called if source.definitions[name].module != GENERATED_MODULE}
 
 
 def only_stutters(replay: Replay, taken: Mapping[str, bool | None]) -> bool:

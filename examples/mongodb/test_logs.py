@@ -1,6 +1,6 @@
 """examples/mongodb converts the lines of mongod, and RaftMongo.tla accepts a correct log and refuses forged ones.
 
-No test here needs mongod. Those that need the spec are skipped until it is fetched, as the example's page describes.
+No test here needs mongod. Fetch the spec first, as README.md describes.
 """
 
 import json
@@ -14,13 +14,10 @@ import pytest
 
 from checker.verdict import Verdict
 from checker.verify import Options, verify
-from integration.support.packages import ROOT
 
-EXAMPLE = ROOT / "examples/mongodb"
+EXAMPLE = Path(__file__).parent
 NODES = ("n1", "n2", "n3")
 NO_ENTRY = (-1, 0)
-
-needs_spec = pytest.mark.skipif(not (EXAMPLE / "published/RaftMongo.tla").exists(), reason="RaftMongo.tla is missing")
 
 
 class Line(NamedTuple):
@@ -157,15 +154,11 @@ def test_an_entry_that_a_crashed_primary_has_lost_counts_only_if_it_was_committe
     assert {("n1", "Stepdown", 1, index, 100, 100), ("n2", "Holds", 1, index, 20, 20)} <= set(found)
 
 
-@pytest.mark.deep
-@needs_spec
 def test_the_spec_accepts_a_failover_with_a_late_commit_and_a_rollback(tmp_path: Path) -> None:
     verdict = check(tmp_path, FAILOVER.values())
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
 
 
-@pytest.mark.deep
-@needs_spec
 @pytest.mark.parametrize("forgery", FORGERIES)
 def test_the_spec_refuses_a_forged_log(forgery: str, tmp_path: Path) -> None:
     changes, kind = FORGERIES[forgery]
