@@ -20,8 +20,11 @@ _LOG_TYPE: Final = re.compile(rf"(?<!:type)\s:(?:{_TYPES})\s+:|\d\s+:(?:{_TYPES}
 """The sign of an event anywhere in a line of a log. An event that is quoted as a map does not have it."""
 _BARE_PREFIX: Final = re.compile(r"\s*|.*jepsen\.(?:util|print)\S* +(?:- +)?")
 _BETWEEN_JSON: Final = re.compile(r"[\s,\[\]]*")
+_OPENERS: Final = {"[": "VECTOR_START", "(": "LIST_START", "{": "MAP_START", "#{": "SET_START"}
 _CLOSERS: Final = {"VECTOR_START": "]", "LIST_START": ")", "MAP_START": "}", "SET_START": "}"}
 _WITHOUT_VALUE: Final = ("TAG", "MAP_NAMESPACE_TAG", "CARET")
+_WORD: Final = re.compile(r"""([][(){}]|#\{|[^][(){} \t,"]++|"(?:[^"\\]|\\.)*+"|".*)[ \t,]*+""")
+"""A bracket, a string, or the text between these and spaces. A string that does not end takes the rest of the line."""
 _as_json: Final = json.JSONEncoder(sort_keys=True).encode
 
 
@@ -141,6 +144,13 @@ class _Open(NamedTuple):
     items: list[Any]
 
 
+class _Bracket(NamedTuple):
+    """A bracket in a line of EDN. `kind` is the lexer's name for an opening one, and "" for a closing one."""
+
+    kind: str
+    closer: str
+
+
 @cache
 def _lexer() -> Any:
     from edn_format import edn_lex  # lazy import: it takes as long as checking dozens of files
@@ -155,7 +165,7 @@ def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
     used, because its parser reports no lines and refuses tags such as #jepsen.history.Op.
     """
     lines, opened = _Lines(text), list[_Open]()
-    for kind, value, position in _tokens(text):
+    for kind, value, position in _tokens(text, lambda: NESTING_MAX - len(opened)):
         if kind in _CLOSERS or kind == "DISCARD_TAG":
             opened.append(_Open(kind if kind in _CLOSERS else "", position, []))
             if len(opened) > NESTING_MAX:
@@ -165,17 +175,12 @@ def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
             if not opened or _CLOSERS.get(opened[-1].kind) != value:
                 raise Malformed(lines.at(position), f"this {value} closes nothing; add the bracket that is missing")
             kind, position, value = opened.pop()
-            if kind == "MAP_START":
-                if len(value) % 2:
-                    raise Malformed(lines.at(position), "this map has a key without a value; add it, or nil")
-                keys = [key if type(key) is str else json.dumps(key) for key in value[::2]]
-                if len(set(keys)) < len(keys):
-                    raise Malformed(lines.at(position), "this map has a key twice; keep only one")
-                value = dict(zip(keys, value[1::2], strict=True))
-            elif is_unwrapped and not opened:
+            if kind != "MAP_START" and is_unwrapped and not opened:
                 continue
-            elif kind == "SET_START":  # equal sets must become equal lists
-                value.sort(key=None if all(type(item) is int for item in value) else _as_json)
+            try:
+                value = _collection(kind, value)
+            except ValueError as error:
+                raise Malformed(lines.at(position), str(error)) from None
         if opened and not opened[-1].kind:
             opened.pop()
         elif not opened or (is_unwrapped and len(opened) == 1 and opened[0].kind != "MAP_START"):
@@ -187,14 +192,36 @@ def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
         raise Malformed(line, "the file ends before what begins here; complete it, or remove it")
 
 
-def _tokens(text: str) -> Iterator[tuple[str, Any, int]]:
-    """Yield (kind, JSON value, offset) for each EDN token. Raise `Malformed` for text that is not EDN."""
-    lexer = _lexer().clone()
+def _collection(kind: str, items: list[Any]) -> Any:
+    """Return the JSON value of a collection that a token of this kind has opened. Raises ValueError for a bad map."""
+    if kind == "MAP_START":
+        if len(items) % 2:
+            raise ValueError("this map has a key without a value; add it, or nil")
+        keys = [key if type(key) is str else json.dumps(key) for key in items[::2]]
+        if len(fields := dict(zip(keys, items[1::2], strict=True))) < len(keys):
+            raise ValueError("this map has a key twice; keep only one")
+        return fields
+    if kind == "SET_START":  # equal sets must become equal lists
+        items.sort(key=None if all(type(item) is int for item in items) else _as_json)
+    return items
+
+
+def _tokens(text: str, levels_left: Callable[[], int]) -> Iterator[tuple[str, Any, int]]:
+    """Yield (kind, JSON value, offset) for each EDN token. Raise `Malformed` for text that is not EDN.
+
+    The lexer is slow, so a map that fills the rest of its line is one token if `_plain_map` can read it.
+    `levels_left` returns how deeply such a map may be nested.
+    """
+    lexer, line_end = _lexer().clone(), 0
     lexer.input(text)
     try:
         for token in iter(lexer.token, None):
             kind, value = token.type, token.value
-            if kind == "KEYWORD" or (kind == "SYMBOL" and hasattr(value, "name")):
+            if kind == "MAP_START" and token.lexpos >= line_end:  # one attempt for each line keeps the cost linear
+                line_end = text.find("\n", token.lexpos) % (len(text) + 1)
+                if (fields := _plain_map(text[token.lexpos : line_end], levels_left())) is not None:
+                    kind, value, lexer.lexpos = "MAP", fields, line_end
+            elif kind == "KEYWORD" or (kind == "SYMBOL" and hasattr(value, "name")):
                 value = value.name
             elif kind in ("FLOAT", "RATIO"):
                 value = float(value)
@@ -205,3 +232,47 @@ def _tokens(text: str) -> Iterator[tuple[str, Any, int]]:
     except (ValueError, ArithmeticError):
         line = text.count("\n", 0, lexer.lexpos) + 1
         raise Malformed(line, f"{text[lexer.lexpos : lexer.lexpos + 30]!r} is not EDN; repair the line") from None
+
+
+def _plain_map(line: str, levels_max: int) -> Any:
+    """Return the value of a line that has exactly one map, of collections and single values.
+
+    The result is None for any other line, such as one with a comment, a tag or a mistake. `_values` then reads it.
+    """
+    items: list[Any] = []
+    opened: list[tuple[_Bracket, list[Any]]] = []
+    try:
+        for word in map(_word, _WORD.findall(line)):
+            if type(word) is not _Bracket:
+                items.append(word)
+            elif word.kind:
+                opened.append((word, items))
+                items = []
+                if len(opened) > levels_max:
+                    return None
+            else:
+                (kind, closer), outer = opened.pop()
+                if closer != word.closer:
+                    return None
+                outer.append(items if closer != "}" else _collection(kind, items))
+                items = outer
+    except (IndexError, ValueError, Malformed):
+        return None
+    return items[0] if len(items) == 1 and not opened else None
+
+
+@lru_cache(maxsize=4096)
+def _word(text: str) -> Any:
+    """Return the bracket or the single value that a match of `_WORD` is. Raises ValueError or `Malformed` otherwise."""
+    if text.isdecimal() and "1" <= text[0] <= "9":
+        return int(text)
+    if text in _CLOSERS.values():
+        return _Bracket("", text)
+    if text in _OPENERS:
+        return _Bracket(_OPENERS[text], _CLOSERS[_OPENERS[text]])
+    if len(text) > 1 and text[0] == text[-1] == '"' and "\\" not in text:
+        return text[1:-1]
+    if text[0] != '"' and any(sign in text for sign in ";#\\"):  # these can reach beyond the word
+        raise ValueError(text)
+    [(_, value, _)] = _tokens(text, lambda: 0)
+    return value

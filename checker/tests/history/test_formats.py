@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from checker.errors import CannotCheck
 from checker.history import History, Operation, check_history, encode_line, find_model
+from checker.history.formats import events as parsers
 from checker.history.formats import read_any
 from checker.history.formats.events import Malformed, parse_edn, parse_json, parse_log
 from checker.tests.history.reference import SYSTEMS, simulate
@@ -251,3 +252,24 @@ def test_a_command_imports_only_what_it_needs(tmp_path: Path, arguments: str, un
 def test_equal_sets_become_equal_lists() -> None:
     one, other = parse_edn("{:value #{:b #{10 2} :a}} {:value #{:a :b #{2 10}}}")
     assert one.fields == other.fields == {"value": ["a", "b", [2, 10]]}
+
+
+def test_a_line_of_edn_means_the_same_with_and_without_the_shortcut(monkeypatch: pytest.MonkeyPatch) -> None:
+    def outcome(text: str) -> str:
+        try:
+            return repr(list(parse_edn(text)))
+        except Malformed as error:
+            return f"{error.line}: {error}"
+
+    plain = re.findall(r"\S+", r""":a :b/c x nil true 0 10 -7 1.5 1/2 2N "" "b" "a]\"\n" [] (1) #{2,1} {1,[2]}""")
+    odd = re.findall("[^ ]+", r"""{ } [ ] ( ) #{ #_ #t ^ ; a;b " \ \] \a 007 1/0 0x1F :a# ##NaN é""" + " \n \r")
+    odd += ["[" * depth + "]" * depth for depth in (62, 63, 64)]
+    rng, texts = Random(1), []
+    for _ in range(1500):
+        words = (rng.choice(odd if rng.random() < 0.2 else plain) + rng.choice(["", *" " * 6, ","]) for _ in range(4))
+        texts.append(rng.choice(["{%s}", "[{%s}\n{}]", "{:k\n{%s}\n}", "#_{%s}\n{}"]) % "".join(words))
+    quick = list(map(outcome, texts))
+    assert parsers._plain_map('{:a [1 nil], :b #{"x" 2.5}}', 2) == {"a": [1, None], "b": ["x", 2.5]}
+    assert sum(each.startswith("[Event") for each in quick) > 300
+    monkeypatch.setattr(parsers, "_plain_map", lambda line, levels_max: None)
+    assert quick == list(map(outcome, texts))
