@@ -4,6 +4,7 @@ SANY exports its semantic tree as XML, which checker/tla/sany_xml.py converts. J
 result is cached by the digest of the jar and the modules.
 """
 
+import os
 import re
 import subprocess
 import sys
@@ -22,6 +23,7 @@ from defusedxml import ElementTree
 from checker.errors import CannotCheck
 from checker.tla.java_isolation import java_environment
 from checker.tla.libraries import write_modules
+from checker.tla.resident import Request, ResidentTlc
 from checker.tla.sany_xml import Module, read_module
 from checker.tla.user_cache import user_cache
 
@@ -29,6 +31,7 @@ TIMEOUT_S: Final = 300.0
 _CACHE_FORMAT: Final = 4  # raise it when `Module` or the conversion changes
 _MODULES: Final = msgspec.msgpack.Decoder(Module)  # msgspec may crash if two threads resolve a type at once
 _RECURSION_LIMIT: Final = 10_000  # a chain like `a @@ b @@ ...` is a tree that is as deep as the chain is long
+_EXPORTER: Final = "tla2sany.xml.XMLExporter"
 _NOISE: Final = re.compile(r"Parsing file|Semantic processing|Linting of|\*{6} SANY|\s*at [\w.$/]+\(|\s*$")
 
 
@@ -41,15 +44,18 @@ class Parser:
     """A wrapper for SANY, the TLA+ parser, from one tla2tools.jar.
 
     Attributes:
-        java: The Java command, including the class path.
+        java: The Java command, without the class path.
         library_texts: A function that returns the source of the modules that end every search path, by name.
         explained: A function that adds advice to an error message.
+        resident: A long-lived JVM that takes the place of a new one, if there is one.
     """
 
     java: tuple[str, ...]
+    jars: tuple[Path, ...]
     jar_digest: str
     library_texts: Callable[[], Mapping[str, str]]
     explained: Callable[[str], str]
+    resident: ResidentTlc | None = None
 
     def parse(self, texts: Mapping[str, str], root: str) -> Module:
         """Parse the TLA+ module `root`. The result is cached on disk.
@@ -79,7 +85,12 @@ class Parser:
 
         `arguments` begins with the name of the class. Raises CannotCheck if Java does not start, or times out.
         """
-        command = [self.java[0], f"-Djava.io.tmpdir={tempfile.mkdtemp(dir=folder)}", *self.java[1:], *arguments]
+        if self.resident and arguments[0] == _EXPORTER:
+            request = Request(_EXPORTER, list(arguments[1:]), str(folder.resolve()), list(map(str, self.jars)))
+            if (ended := self.resident.run(request, TIMEOUT_S)) and not ended.timed_out:
+                return subprocess.CompletedProcess(arguments, ended.exit_code, ended.output, ended.errors)
+        options = f"-Djava.io.tmpdir={tempfile.mkdtemp(dir=folder)}", "-cp", os.pathsep.join(map(str, self.jars))
+        command = [*self.java, *options, *arguments]
         try:
             return subprocess.run(
                 command,
@@ -96,7 +107,7 @@ class Parser:
     def _export(self, texts: Mapping[str, str], root: str) -> Element:
         with tempfile.TemporaryDirectory(prefix="sany-") as scratch:
             folder = write_modules(texts, Path(scratch))
-            ended = self.run(folder, "tla2sany.xml.XMLExporter", "-o", "-I", ".", f"{root}.tla")
+            ended = self.run(folder, _EXPORTER, "-o", "-I", ".", f"{root}.tla")
             # Old releases may export a spec in spite of errors, and do not say where a syntax error is.
             if ended.returncode == 0 and "*** Errors" not in ended.stderr:
                 return ElementTree.fromstring(re.sub(r"(?s)<pre-comments>.*?</pre-comments>", "", ended.stdout))

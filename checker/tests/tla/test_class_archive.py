@@ -36,5 +36,5 @@ def test_a_patch_that_is_made_again_does_not_invalidate_the_archive(tmp_path: Pa
 def test_an_archive_that_cannot_be_made_is_not_used_and_leaves_nothing_behind(tmp_path: Path) -> None:
     jar = tmp_path / "empty.jar"
     jar.touch()
-    assert class_archive.java_options(tlc.locate().java, (jar,)) == ()
+    assert class_archive.java_options(tlc.locate().java, (jar,), tmp_path / "__pycache__") == ()
     assert list((tmp_path / "__pycache__").iterdir()) == []

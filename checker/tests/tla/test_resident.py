@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.tla import tlc
+from checker.tla import resident, sany, tlc
 from checker.tla.java_isolation import isolation_options, java_environment
 
 pytestmark = pytest.mark.gate
@@ -34,7 +34,10 @@ CONFLICTING = (
 @pytest.fixture(scope="module")
 def tool() -> Iterator[tlc.Tool]:
     found = tlc.locate(tlc._embedded_jar()).with_resident()
-    assert found.resident, "the bundled TLC has changed: review its static state, and update JAR_DIGEST"
+    assert found.resident
+    assert found.digest == resident.JAR_DIGEST, (
+        "the bundled TLC has changed: review its static state, and update JAR_DIGEST"
+    )
     yield found
     found.resident.close()
 
@@ -50,25 +53,46 @@ def test_no_run_affects_a_later_one(tool: tlc.Tool, tmp_path: Path) -> None:
     assert [(each.distinct, each.printed) for each in fresh] == [(2, ['"pear"']), (4, []), (6, ['"quince"']), (0, [])]
     assert tool.resident
     before = tool.resident.runs
-    assert [run(tool, tmp_path, spec) for spec in CONFLICTING * 2] == fresh * 2
-    assert tool.resident.runs - before == 2 * len(CONFLICTING)
+    for each in (tool, replace(tool, digest="a release whose classes are loaded for each run")):
+        assert run(each, tmp_path, ("(* (* an unclosed comment", "")).error
+        assert [run(each, tmp_path, spec) for spec in CONFLICTING[::-1]] == fresh[::-1]
+        assert run(each, tmp_path, (f"(* a comment *) {COUNTER[0]}", "")).distinct == 6
+    assert tool.resident.runs - before == 2 * (len(CONFLICTING) + 2)
+
+
+def test_one_jvm_searches_in_either_order_and_parses(
+    tool: tlc.Tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AMBERIO_CACHE_DIR", str(tmp_path))
+    tree = r"VARIABLE x  Init == x = 1  Next == x < 4 /\ PrintT(x) /\ x' \in {2 * x, 2 * x + 1}", ""
+    assert tool.resident
+    before = tool.resident.runs
+    orders = ["".join(run(each, tmp_path, tree).printed) for each in (tool, tool.depth_first(), tool)]
+    assert orders == ["123", "132", "123"]
+    texts = {"M": (tmp_path / "M.tla").read_text()}
+    assert list(tool.parser.parse(texts, "M").variables) == ["x"]
+    with pytest.raises(sany.SpecError, match="Unknown operator"):
+        tool.parser.parse({"M": texts["M"].replace("VARIABLE x", "")}, "M")
+    assert tool.resident.runs - before == 5
 
 
 BUFFERS_AFTER_RUNS = """
-import json, os
+import json, os, pathlib, sys
 from jpype import JClass
 from checker.tla import resident_host
 
-state = resident_host._start_java()
+class_path, libjvm, *options = sys.argv[1:]
+jvm = resident_host._Jvm(pathlib.Path.cwd(), libjvm, options)
+request = {"program": "tlc2.TLC", "directory": os.getcwd(), "class_path": class_path.split(os.pathsep)}
+request |= {"properties": {}, "libraries": [], "reuses_classes": True}
 for number in range(3):
-    state.restore()
-    _, exit_code = resident_host._run_tlc(["-fpmem", "0.01", "-metadir", f"states-{number}", "M"], [])
-system, file_class = JClass("java.lang.System"), JClass("tlc2.util.BufferedRandomAccessFile")
+    exit_code = jvm.run(request | {"arguments": ["-fpmem", "0.01", "-metadir", f"states-{number}", "M"]})["exit_code"]
+loader = jvm._restored_loader(request)
+system, file_class = JClass("java.lang.System"), JClass("tlc2.util.BufferedRandomAccessFile", loader=loader)
 buffer, pooled = map(file_class.class_.getDeclaredField, ("buff", "numAvailBuffs"))
 buffer.setAccessible(True)
 pooled.setAccessible(True)
 
-state.restore()
 system.gc()
 system.runFinalization()
 inherited = int(pooled.getInt(None))
@@ -88,8 +112,8 @@ def test_the_files_of_a_run_share_no_buffer_with_each_other_or_with_an_earlier_r
     (tmp_path / "M.tla").write_text("---- MODULE M ----\nVARIABLE x  Init == x = 0  Next == x' = x\n====\n")
     (tmp_path / "M.cfg").write_text("INIT Init NEXT Next\n")
     assert tool.resident
-    java = ("-Xmx256m", "-XX:TieredStopAtLevel=1", f"-Djava.class.path={tool.resident._class_path}")
-    host_arguments = ("-", str(tool.resident._libjvm), *java, *isolation_options(tmp_path))
+    java = ("-Xmx256m", "-XX:TieredStopAtLevel=1", *isolation_options(tmp_path))
+    host_arguments = (os.pathsep.join(map(str, tool.jars)), str(tool.resident._libjvm), *java)
     command = [sys.executable, "-c", BUFFERS_AFTER_RUNS, *host_arguments]
     output = subprocess.check_output(command, cwd=tmp_path, env=java_environment(), timeout=TIMEOUT_S)
     exit_code, distinct, inherited = json.loads(output)
@@ -113,14 +137,11 @@ def test_the_time_of_a_replaced_jvm_is_not_counted_twice(tool: tlc.Tool, tmp_pat
     assert tool.resident.cpu_s == 0, "`os.times` now includes this time"
 
 
-def test_another_release_is_never_resident() -> None:
-    assert tlc.Tool(Path("java"), Path("tla2tools.jar"), digest="another").with_resident().resident is None
-
-
 def test_the_jvm_ends_when_its_parent_is_killed() -> None:
     program = (
-        "from checker.tla import tlc; resident = tlc.locate(tlc._embedded_jar()).with_resident().resident; "
-        "resident.run(['Missing'], [], None); print(resident.process.pid, flush=True); input()"
+        "from checker.tla import resident, tlc; tool = tlc.locate().with_resident(); "
+        "tool.resident.run(resident.Request('tlc2.TLC', ['Missing'], '/', [str(tool.jar)]), None); "
+        "print(tool.resident.process.pid, flush=True); input()"
     )
     with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
         assert parent.stdout
