@@ -1,5 +1,6 @@
 """The commands of `checker`."""
 
+import atexit
 import gc
 import signal
 from typing import Final
@@ -76,4 +77,5 @@ def main() -> None:
     for number in stop_signals():
         signal.signal(number, signal.default_int_handler)  # unwind as after Ctrl-C, which stops the JVMs
     gc.set_threshold(YOUNG_OBJECTS_MAX)
+    atexit.register(gc.freeze)  # Python would search all objects for cycles before it exits
     run_program(app, "checker", "could not check: {}".format)

@@ -28,10 +28,9 @@ from checker.history import HISTORY_FILE, read_history
 from checker.known import read_known, tolerating
 from checker.progress import Progress
 from checker.provenance.choice import WhichSpecs, record_specs
-from checker.report import REPORT_FILE, as_junit, echo_verdict, folder_for, rechecked_folder, write_reports
+from checker.report import JUNIT_FILE, REPORT_FILE, as_junit, echo_verdict, folder_for, rechecked_folder, write_reports
 from checker.terminal import echo, echo_json
 from checker.trace.load import is_trace_folder
-from checker.trace_module.check import ModuleOptions, verify_logs
 from checker.untrusted import require_no_link, require_regular_files
 from checker.verdict import VERDICT_FILE, Verdict, recorded_verdict
 from checker.verify import Options, verify
@@ -116,6 +115,10 @@ def verify_command(
         Path | None,
         typer.Option(metavar="FILE", help="Continue from the state that --checkpoint saved for the previous piece."),
     ] = None,
+    is_watching: Annotated[
+        bool,
+        typer.Option("--watch", help="Check again whenever the spec, the manifest or a log changes, until Ctrl-C."),
+    ] = False,
     is_for_harness: Annotated[bool, typer.Option("--for-harness", hidden=True)] = False,
 ) -> None:
     """Check a run's traces and history against a spec.
@@ -141,6 +144,7 @@ def verify_command(
     Example: checker verify runs/latest
              checker verify n1/traces n2/traces n3/traces --out report
              checker verify --trace-module Trace.tla a.ndjson b.ndjson
+             checker verify runs/latest --manifest spec/manifest.toml --watch
              checker verify runs/big --cluster tcp://10.0.0.5:8786
     """
     run, more_dirs, search_path = directories[0], tuple(directories[1:]), tuple(libraries or ())
@@ -155,47 +159,68 @@ def verify_command(
     else:
         refuse_options({"set-aside": set_aside or None, "first-path": first_path or None}, "needs --trace-module")
         refuse_options({"config": config, "position": position}, "needs --trace-module")
-    entries = read_known(known)
+    if is_watching:
+        refuse_options({"cluster": cluster, "checkpoint": checkpoint}, "does not apply to --watch")
     if records:
+        read_known(known)  # a mistake in that file leaves the run unchanged
         refuse_options({"library": libraries or None}, "cannot be recorded; list the libraries in the manifest")
         require_regular_files(run)
         with suppress(Incompatible):  # the verdict reports it
             record_specs(run, manifest)
-    with Progress("verify") as progress:
-        if trace_module:
-            wanted = ModuleOptions(trace_module, config, position, None, set_aside or (), first_path)
-            verdict = verify_logs(directories, wanted, options, progress.notify)
+
+    def check() -> Verdict:
+        entries = read_known(known)
+        with Progress("verify") as progress:
+            if trace_module:
+                from checker.trace_module.check import ModuleOptions, verify_logs  # lazy import: a quicker start
+
+                wanted = ModuleOptions(trace_module, config, position, None, set_aside or (), first_path)
+                verdict = verify_logs(directories, wanted, options, progress.notify)
+            else:
+                verdict = verify(run, options, progress.notify)
+        faults = read_history(run).faults if entries and verdict.anomalies and (run / HISTORY_FILE).is_file() else ()
+        return tolerating(verdict.requiring(required_actions or ()), entries, faults)
+
+    def show(verdict: Verdict) -> int:
+        verdict = _beside_saved(verdict, run, is_partial=since_ms is not None)
+        exit_code, evidence, folder = verdict.exit_code, None, out
+        try:
+            is_into_run = out is None or out.resolve() == run.resolve()
+            is_written = out is not None or (run.is_dir() and not (more_dirs or trace_module or is_trace_folder(run)))
+            if is_into_run and verdict.is_incompatible:
+                is_written = False
+            elif is_into_run and is_written and verdict.recorded_status:
+                folder = rechecked_folder(run)
+            elif out is not None:
+                folder = folder_for(verdict, out)
+            if junit is not None:
+                require_no_link(junit)
+                junit.parent.mkdir(parents=True, exist_ok=True)
+                junit.write_bytes(as_junit(verdict))
+            if is_written:
+                evidence = write_reports(verdict, run, folder, more_dirs=more_dirs)
+        except (CannotCheck, OSError) as error:
+            echo(f"could not write the reports: {error}", err=True)
+            exit_code = exit_code or 2
+        if as_json:
+            echo_json(verdict)
+        elif evidence:
+            echo_verdict(verdict, evidence.history, evidence.run, (folder or run) / REPORT_FILE, is_verbose=is_verbose)
         else:
-            verdict = verify(run, options, progress.notify)
-    faults = read_history(run).faults if entries and verdict.anomalies and (run / HISTORY_FILE).is_file() else ()
-    verdict = tolerating(verdict.requiring(required_actions or ()), entries, faults)
-    verdict = _beside_saved(verdict, run, is_partial=since_ms is not None)
-    exit_code, evidence = verdict.exit_code, None
-    try:
-        is_into_run = out is None or out.resolve() == run.resolve()
-        is_written = out is not None or (run.is_dir() and not (more_dirs or trace_module or is_trace_folder(run)))
-        if is_into_run and verdict.is_incompatible:
-            is_written = False
-        elif is_into_run and is_written and verdict.recorded_status:
-            out = rechecked_folder(run)
-        elif out is not None:
-            out = folder_for(verdict, out)
-        if junit is not None:
-            require_no_link(junit)
-            junit.parent.mkdir(parents=True, exist_ok=True)
-            junit.write_bytes(as_junit(verdict))
-        if is_written:
-            evidence = write_reports(verdict, run, out, more_dirs=more_dirs)
-    except (CannotCheck, OSError) as error:
-        echo(f"could not write the reports: {error}", err=True)
-        exit_code = exit_code or 2
-    if as_json:
-        echo_json(verdict)
-    elif evidence:
-        echo_verdict(verdict, evidence.history, evidence.run, (out or run) / REPORT_FILE, is_verbose=is_verbose)
-    else:
-        echo_verdict(verdict, is_verbose=is_verbose)
-    raise typer.Exit(exit_code)
+            echo_verdict(verdict, is_verbose=is_verbose)
+        return exit_code
+
+    if is_watching:
+        from checker.cli.watch import watch  # lazy import: a quicker start
+
+        others = [each for each in (manifest, trace_module, config, known, tlc_jar, *search_path) if each]
+        watch(check, show, directories, others, [*_report_paths(run), *_report_paths(out), *filter(None, [junit])])
+    raise typer.Exit(show(check()))
+
+
+def _report_paths(folder: Path | None) -> list[Path]:
+    """Return the paths that reports for this folder may take."""
+    return [folder / name for name in (VERDICT_FILE, JUNIT_FILE, REPORT_FILE, "rechecked")] if folder else []
 
 
 def _beside_saved(verdict: Verdict, run: Path, *, is_partial: bool) -> Verdict:
