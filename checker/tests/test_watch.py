@@ -12,7 +12,6 @@ from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import psutil
 import pytest
 
 from checker.cli import watch
@@ -101,7 +100,9 @@ def test_the_command_follows_edits_and_leaves_no_process(tmp_path: Path) -> None
             (folder / "bad.ndjson").replace(log)
             (folder / "Tickets.tla").write_text(spec)
             assert next(each for each in statuses if each != "unchecked") == "refused"
-            children = psutil.Process(process.pid).children(recursive=True)
+            children = [
+                pid for each in Path(f"/proc/{process.pid}/task").glob("*/children") for pid in each.read_text().split()
+            ]
         finally:
             os.kill(process.pid, signal.SIGINT)
-    assert len(children) == 1 and not children[0].is_running()
+    assert len(children) == 1 and not Path("/proc", children[0]).exists()

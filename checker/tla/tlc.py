@@ -499,6 +499,8 @@ def _run_resident(
     timeout_s: float | None,
 ) -> tuple[str, int, bool] | None:
     """Return what `_execute` would, or None if TLC needs a JVM of its own."""
+    if any(any(folder.glob("*.class")) for folder in (directory, *map(Path, folders))):
+        return None  # TLC links such operators with the JVM's own class path, which does not have TLC
     request = resident.Request(
         "tlc2.TLC",
         [*jvm.tlc_options, *arguments],
