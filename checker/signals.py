@@ -2,6 +2,16 @@
 
 import signal
 import threading
+from typing import Final, NoReturn
+
+INTERRUPTED: Final = threading.Event()
+"""Whether `interrupt` has handled a signal. Other threads must then begin no long work."""
+
+
+def interrupt(*_: object) -> NoReturn:
+    """Handle a signal as Python handles Ctrl-C, and set `INTERRUPTED`."""
+    INTERRUPTED.set()
+    raise KeyboardInterrupt
 
 
 def stop_signals() -> list[signal.Signals]:

@@ -7,7 +7,7 @@ from typing import Final
 
 from checker.cli.program import ExitCodes, Groups, program, run_program
 from checker.errors import CannotCheck
-from checker.signals import stop_signals
+from checker.signals import interrupt, stop_signals
 
 EXIT_CODES: Final = {
     "verify": ExitCodes(
@@ -75,7 +75,7 @@ app = program("checker", SUMMARY, GROUPS, EXIT_CODES, (CannotCheck, OSError), "c
 def main() -> None:
     """Run the command `checker`. An unexpected exception ends it with exit code 2."""
     for number in stop_signals():
-        signal.signal(number, signal.default_int_handler)  # unwind as after Ctrl-C, which stops the JVMs
+        signal.signal(number, interrupt)  # unwind as after Ctrl-C, which stops the JVMs
     gc.set_threshold(YOUNG_OBJECTS_MAX)
     atexit.register(gc.freeze)  # Python would search all objects for cycles before it exits
     run_program(app, "checker", "could not check: {}".format)

@@ -14,8 +14,10 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from checker import signals
 from checker.cli import watch
 from checker.errors import CannotCheck
+from checker.tla import tlc
 
 EXAMPLE = Path(__file__).parents[2] / "examples/trace-module"
 
@@ -82,6 +84,16 @@ def test_a_stale_result_is_not_shown_and_an_error_does_not_end_the_watch(
         watch.watch(check, show, [], [], [])
     assert shown == [100]
     assert "the spec is broken" in capsys.readouterr().err
+
+
+def test_no_run_of_tlc_begins_after_an_interrupt() -> None:
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            signals.interrupt()
+        with pytest.raises(KeyboardInterrupt):
+            tlc.Tool(Path("java"), Path("tla2tools.jar")).replay(Path("M.tla"), (), 256, None)
+    finally:
+        signals.INTERRUPTED.clear()
 
 
 @pytest.mark.deep

@@ -27,6 +27,7 @@ import xxhash
 
 from checker.errors import CannotCheck
 from checker.scope import Release
+from checker.signals import INTERRUPTED
 from checker.text import read_text
 from checker.tla import (
     class_archive,
@@ -388,6 +389,8 @@ def run(
         CannotCheck: A file is missing, the configuration needs a newer TLC, this TLC has a defect that could not be
             corrected, or Java cannot start.
     """
+    if INTERRUPTED.is_set():  # the main thread has stopped the other runs, and would wait for this one
+        raise KeyboardInterrupt
     for defect in tool.release.open_defects:
         raise CannotCheck(
             f"{tool.jar}: with this TLC, {defect.effect} (tlaplus issue {defect.issue}), and the checker cannot "
