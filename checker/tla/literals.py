@@ -33,6 +33,8 @@ The amount is large because the spec might allow a neighbouring value too.
 """
 
 _ESCAPES: Final = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
+_IN_LITERAL: Final = str.maketrans(_ESCAPES | {"\f": "\\f"})
+_UNREADABLE: Final = re.compile(r"[^\t\n\r -_a-~]")
 _UNESCAPED: Final = {escape: character for character, escape in _ESCAPES.items()}
 
 
@@ -72,7 +74,7 @@ def literal(value: object, *, sets: bool = False, model_values: Collection[str] 
         case str() if value in model_values:
             return _constant(value)
         case str():
-            return '"' + "".join(map(_escaped, value)) + '"'
+            return '"' + as_ascii(value).translate(_IN_LITERAL) + '"'
         case {"#bigint": str(digits)}:
             return inner(int(digits))
         case {"#tup": list(items)}:
@@ -157,11 +159,9 @@ def _is_field_name(key: str) -> bool:
     return key.isascii() and key.isidentifier() and key[0].islower()  # reserved words begin with a capital
 
 
-def _escaped(character: str) -> str:
-    """Return a character as it must be written in a TLA+ string.
+def as_ascii(text: str) -> str:
+    """Return the string that TLC gets for a text.
 
     TLC reads only ASCII, and no backquote. Any other character becomes a form feed followed by its code point.
     """
-    if character in _ESCAPES:
-        return _ESCAPES[character]
-    return character if " " <= character <= "~" and character != "`" else f"\\f{ord(character):x};"
+    return _UNREADABLE.sub(lambda found: f"\f{ord(found[0]):x};", text)

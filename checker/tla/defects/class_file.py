@@ -35,7 +35,7 @@ _OPCODES: Final = {
     **{"ifeq": 0x99, "ifne": 0x9A, "if_icmplt": 0xA1, "if_icmpgt": 0xA3, "ireturn": 0xAC, "areturn": 0xB0},
     **{"getstatic": 0xB2, "getfield": 0xB4, "putfield": 0xB5},
     **{"invokevirtual": 0xB6, "invokespecial": 0xB7, "invokestatic": 0xB8},
-    **{"new": 0xBB, "arraylength": 0xBE, "checkcast": 0xC0, "instanceof": 0xC1},
+    **{"new": 0xBB, "arraylength": 0xBE, "checkcast": 0xC0, "instanceof": 0xC1, "swap": 0x5F, "return": 0xB1},
 }
 
 
