@@ -4,8 +4,9 @@ import pkgutil
 import sys
 
 BENCHMARKS = {
-    "checker": "checker:main",
-    "histories": "histories:main",
+    "checker": "checking.checker:main",
+    "plain_tlc": "checking.plain_tlc:main",
+    "histories": "checking.histories:main",
     "conformance": "conformance:main",
     "server": "server:main",
     "workers": "workers:main",

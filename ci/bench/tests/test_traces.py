@@ -7,7 +7,7 @@ import pytest
 
 from checker.tests.support import event_of, refusals_of
 from checker.verify import Options, verify
-from ci.bench.traces import generate
+from ci.bench.checking.traces import generate
 
 pytestmark = pytest.mark.deep
 

@@ -1,7 +1,7 @@
 """A benchmark of whole `checker verify` processes on synthetic valid traces of three sizes.
 
-`python -m ci.bench.checker` prints a table. Times run from the start of the process to its exit. Memory is the peak of
-the process and its JVMs together. On other machines, or on a busy one, compare only the ratios of the figures.
+`python -m ci.bench.checking.checker` prints a table. Times run from the start of the process to its exit. Memory is the
+peak of the process and its JVMs together. On other machines, or on a busy one, compare only the ratios of the figures.
 """
 
 import subprocess
@@ -16,7 +16,7 @@ import msgspec
 import typer
 
 from checker.verdict import Verdict
-from ci.bench.traces import generate
+from ci.bench.checking.traces import generate
 
 SAMPLE_S = 0.05
 

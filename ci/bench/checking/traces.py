@@ -1,8 +1,8 @@
 """A generator of valid synthetic traces of the register protocol, as input for the checker's benchmark.
 
-`python -m ci.bench.traces OUT --events 100000` writes a run directory. No server runs: three nodes act in lockstep, and
-spec/register/Register.tla allows every event. The traces include the fast path, takeovers by another coordinator,
-refusals, conditional writes and quorum reads, so they exercise most of the checker's branches.
+`python -m ci.bench.checking.traces OUT --events 100000` writes a run directory. No server runs: three nodes act in
+lockstep, and spec/register/Register.tla allows every event. The traces include the fast path, takeovers by another
+coordinator, refusals, conditional writes and quorum reads, so they exercise most of the checker's branches.
 """
 
 import hashlib

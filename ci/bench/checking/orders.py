@@ -1,7 +1,7 @@
 """Compares the search for an order with a replay in a known order, on the same log of five nodes.
 
-`python -m ci.bench.orders` prints a table. A primary writes, four followers copy, and the primary commits what a
-majority has. Steps are 1 ms apart on average, and each node's clock is off by up to the stated uncertainty.
+`python -m ci.bench.checking.orders` prints a table. A primary writes, four followers copy, and the primary commits what
+a majority has. Steps are 1 ms apart on average, and each node's clock is off by up to the stated uncertainty.
 """
 
 import random
@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final
 import msgspec
 import typer
 
-from ci.bench.checker import measure
+from ci.bench.checking.checker import measure
 
 NODES: Final = ("p", "a", "b", "c", "d")
 SPEC: Final = r"""---- MODULE Copy ----

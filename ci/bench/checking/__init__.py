@@ -1,0 +1,1 @@
+"""Benchmarks of the checker, and the generators of their inputs."""
