@@ -27,7 +27,7 @@ from checker.tla.expression import Kind, Level
 from checker.tla.literals import as_json
 from checker.tla.tla_value import Set, parse
 from checker.trace_module.check import Accepted, ModuleOptions, verify_logs
-from checker.trace_module.log import Log, kind_field, kind_of
+from checker.trace_module.log import Log, columns, kind_field, kind_of
 from checker.trace_module.module import TraceModule, spec_formulas
 from checker.trace_module.search import NOTES, POSITION, Additions, Outcome, outcome_of, run_tlc, search
 from checker.verdict import Check, Verdict
@@ -48,7 +48,7 @@ def audit_logs(
     def audit(accepted: Accepted, pool: Executor) -> Check:
         module = accepted.module
         spec = spec_formulas(module, wanted.next)
-        kind_path = kind_field((record for log, _ in accepted.logs for record in log.records), module.strings)
+        kind_path = kind_field(columns(record for log, _ in accepted.logs for record in log.records), module.strings)
         shortest_first = sorted(accepted.logs, key=lambda each: each[1].length)
         subjects = [_LogSubject(module, *each, kind_path, pool, options) for each in shortest_first]
         engine = Engine(notify)
@@ -166,7 +166,7 @@ def _noted_path(module: TraceModule, spec: temporal.Specification, subject: _Log
     additions = Additions(
         definitions=f"IsAllowed__ == (UNCHANGED {operand(variables)}) \\/ {operand(spec.next)}",
         first_notes=f"(IF {operand(ex.all_of(spec.init))} THEN {{}} ELSE {{0}})",
-        notes=f"(IF IsAllowed__ THEN {{}} ELSE {{{POSITION}}})",
+        notes=f"IF IsAllowed__ THEN {NOTES} ELSE {NOTES} \\cup {{{POSITION}}}",
     )
     outcome = subject.accepted_path(module, additions)
     if _notes(outcome):

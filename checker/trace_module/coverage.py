@@ -1,11 +1,14 @@
 """Finds the actions of the spec that the accepted behaviours take.
 
-Counting has its own runs of TLC, so that an action which is slow or impossible to evaluate cannot change a verdict.
+The run of TLC that decides a log also counts. An action may be slow or impossible to evaluate, and that must not change
+a verdict. If that run fails, the log is therefore decided without counting, and then counted in a run of its own.
 """
 
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Executor
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Final, cast
 
 from checker.errors import CannotCheck
@@ -15,56 +18,92 @@ from checker.tla.literals import as_json, literal
 from checker.tla.tla_value import Set, parse
 from checker.trace_module.log import Log
 from checker.trace_module.module import TraceModule, spec_formulas
-from checker.trace_module.search import NOTES, Additions, Outcome, search
+from checker.trace_module.search import HAS_ENDED, NOTES, Additions, Outcome, search
 
 GRACE_S: Final = 30.0
-"""The time that counting may take for a log, in addition to twice the time of the log's check."""
+"""The time that a separate count may take for a log, in addition to twice the time of the log's check."""
 _ANY_CHANGE: Final = "(any change)"
+_WITH_EFFECTS: Final = ("TLCSet", "RandomElement", "RandomSubset", "RandomSetOfSubsets", "IOExec", "IOEnvExec")
 
 
-def actions_taken(
-    module: TraceModule, accepted: Sequence[tuple[Log, Outcome]], pool: Executor, next_name: str | None
-) -> tuple[dict[str, bool | None], list[str]]:
-    """Return `SpecScope.actions` for one accepted behaviour of each log, and a note if the count is incomplete.
+class ActionCounter:
+    """The actions that one accepted behaviour of each log takes. Threads may count different logs at once.
 
-    Raises CannotCheck if these behaviours take no action of the spec, and never change its state.
+    `next_name` is the value of --next.
     """
-    try:
-        relation = spec_formulas(module, next_name).next
-        assert relation is not None
-    except CannotCheck:
-        return {}, ["the spec's actions were not counted, because no Spec or Next apart from the trace's own was found"]
-    try:
-        actions = list(_tests(module, relation))
-    except CannotCheck as error:
-        return {}, [f"the spec's actions were not counted, because {error}"]
-    unchecked = replace(module.formulas, kept=[each for each in module.formulas.kept if each[0] == "CONSTRAINT"])
-    module = replace(module, formulas=unchecked, is_exhaustive=False)
-    taken: set[str] = set()
 
-    def is_counted(log: Log, checked: Outcome) -> bool:
-        wanted = [(literal(name), text) for name, text in actions if name not in taken]
-        if not wanted:
-            return True
-        notes = " \\cup ".join(
-            f"(IF {name} \\notin {NOTES} /\\ {text} THEN {{{name}}} ELSE {{}})" for name, text in wanted
-        )
+    def __init__(self, module: TraceModule, next_name: str | None) -> None:
+        self._module = module
+        self._tests: list[tuple[str, str]] = []
+        self._taken: set[str] = set()
+        self._counted: set[Path] = set()
+        self._obstacle = "no Spec or Next apart from the trace's own was found"
+        self._has_effects = False
         try:
-            outcome = search(module, log, GRACE_S + 2 * checked.tlc.seconds, Additions(notes=notes))
+            relation = spec_formulas(module, next_name).next
         except CannotCheck:
-            return False
-        taken.update(str(as_json(each)) for each in cast(Set, parse(outcome.notes)).members)
-        return outcome.refused_at is None
+            return
+        assert relation is not None
+        self._has_effects = any(ex.spelling(each.operator) in _WITH_EFFECTS for each in module.source.behind(relation))
+        try:
+            self._tests = list(_tests(module, relation))
+        except CannotCheck as error:
+            self._obstacle = str(error)
 
-    results = pool.map(lambda each: is_counted(*each), accepted)
-    failed = [log.file for (log, _), result in zip(accepted, results, strict=True) if not result]
-    notes = [f"TLC failed or took too long to count the spec's actions in {file}" for file in failed[:1]]
-    if not taken and not failed:
-        raise CannotCheck(
-            f"{module.name} skips every event, and takes no step of the spec, so nothing was checked; "
-            "compare the names of the events in the log with those in the module"
+    def additions(self) -> Additions:
+        """Return what makes a deciding run count too, unless the spec's actions could influence that run."""
+        return Additions() if self._has_effects else self._counting()
+
+    def add(self, log: Log, outcome: Outcome) -> None:
+        """Record the result of a run with `additions`."""
+        if not self._has_effects:
+            self._record(log, outcome)
+
+    def result(
+        self, accepted: Sequence[tuple[Log, Outcome]], pool: Executor
+    ) -> tuple[dict[str, bool | None], list[str]]:
+        """Count the logs that were not added, and return `SpecScope.actions`, with a note if they are incomplete.
+
+        Raises CannotCheck if the behaviours take no action of the spec, and never change its state.
+        """
+        if not self._tests:
+            return {}, [f"the spec's actions were not counted, because {self._obstacle}"]
+        list(pool.map(lambda each: self._count(*each), accepted))
+        failed = [log.file for log, _ in accepted if log.file not in self._counted]
+        notes = [f"TLC failed or took too long to count the spec's actions in {file}" for file in failed[:1]]
+        if not self._taken and not failed:
+            raise CannotCheck(
+                f"{self._module.name} skips every event, and takes no step of the spec, so nothing was checked; "
+                "compare the names of the events in the log with those in the module"
+            )
+        names = (name for name, _ in self._tests if name != _ANY_CHANGE)
+        return {name: name in self._taken or (None if failed else False) for name in names}, notes
+
+    def _counting(self) -> Additions:
+        if not (wanted := [(literal(name), text) for name, text in self._tests if name not in self._taken]):
+            return Additions()
+        added = (f"(IF {name} \\notin {NOTES} /\\ {text} THEN {{{name}}} ELSE {{}})" for name, text in wanted)
+        notes = " \\cup ".join([NOTES, *added])
+        return Additions(
+            definitions=f"Wanted__ == {{{', '.join(name for name, _ in wanted)}}}",
+            notes=f"IF {NOTES} = Wanted__ \\/ {HAS_ENDED} THEN {NOTES} ELSE {notes}",
         )
-    return {name: name in taken or (None if failed else False) for name, _ in actions if name != _ANY_CHANGE}, notes
+
+    def _count(self, log: Log, checked: Outcome) -> None:
+        if log.file in self._counted or (additions := self._counting()) == Additions():
+            self._counted.add(log.file)
+            return
+        formulas = self._module.formulas
+        unchecked = replace(formulas, kept=[each for each in formulas.kept if each[0] == "CONSTRAINT"])
+        module = replace(self._module, formulas=unchecked, is_exhaustive=False)
+        with suppress(CannotCheck):
+            timeout_s = GRACE_S + 2 * checked.tlc.seconds
+            self._record(log, search(module, log, timeout_s, replace(additions, prints_events=False)))
+
+    def _record(self, log: Log, outcome: Outcome) -> None:
+        if outcome.refused_at is None:
+            self._taken.update([str(as_json(each)) for each in cast(Set, parse(outcome.notes)).members])
+            self._counted.add(log.file)
 
 
 def _tests(module: TraceModule, relation: ex.Expression) -> Iterator[tuple[str, str]]:

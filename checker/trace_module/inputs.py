@@ -1,14 +1,14 @@
 """Prepares copies of a trace module's files that read a given log, on any release of TLC. The originals never change.
 
 Modules name their log in many ways, so the copies get another argument wherever they read it. A TLC without the modules
-Json and IOUtils gets substitutes, in which the content of each file and the environment are literals.
+Json and IOUtils gets substitutes, which read serialized copies of the files, and have the environment as a literal.
 """
 
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from checker.errors import CannotCheck
 from checker.tla import expression as ex
@@ -17,7 +17,8 @@ from checker.tla.libraries import module_texts, without_comments, write_modules
 from checker.tla.literals import literal
 from checker.tla.tla_source import Source
 from checker.tla.tlc import Tool
-from checker.trace_module.log import Log, placeholder_fields, read_json
+from checker.trace_module.log import Log, columns, placeholder_fields, read_json
+from checker.trace_module.serialized import OPERATOR, reader_class, serialize
 
 LOG_FILE: Final = "log.json"
 LEVEL: Final = "level__"
@@ -58,22 +59,20 @@ def register_of(call: Expression, operator: str) -> str | None:
 
 
 def substitutes(
-    tool: Tool, libraries: Sequence[Path], files: Mapping[str, Any], environment: Mapping[str, str]
+    tool: Tool, libraries: Sequence[Path], files: Sequence[str], environment: Mapping[str, str]
 ) -> dict[str, str]:
     """Return the text of the modules Json and IOUtils, as far as this TLC cannot run the real ones.
 
     Args:
-        files: The JSON value of each file that may be read, by the name under which it is read.
+        files: The names under which files may be read. Their values are in `0.value`, `1.value`, and so on.
         environment: The value of IOEnv.
-
-    Raises:
-        CannotCheck: A file has a null, which the real module refuses too.
     """
     modules = {}
     if "Json" in tool.features.missing_modules:
         cases = "".join(f"name__ = {literal(name)} -> Json{number}__\n  [] " for number, name in enumerate(files))
         modules["Json"] = [
-            *(f"Json{number}__ == {_json_literal(value)}" for number, value in enumerate(files.values())),
+            f"{OPERATOR}(file__) == FALSE",
+            *(f'Json{number}__ == {OPERATOR}("{number}.value")' for number in range(len(files))),
             f"JsonDeserialize(name__) == CASE {cases or 'FALSE -> 0 [] '}"
             f'OTHER -> Assert(FALSE, <<name__, "was not found, or is a computed name, which needs a current TLC">>)',
             "ndJsonDeserialize(name__) == JsonDeserialize(name__)",
@@ -135,16 +134,22 @@ class Inputs:
 
     def write(self, log: Log, folder: Path) -> None:
         """Write the modules and the log into an empty folder. Raises CannotCheck if TLC could not read a file."""
-        files = {LOG_FILE: log.value}
+        files = {}
         for path, has_lines in self._others.items():
             values = read_json(path, has_lines=has_lines)
-            if fields := placeholder_fields(values.values()):  # a current TLC reads the original
+            if fields := placeholder_fields(columns(values.values())):  # a current TLC reads the original
                 raise CannotCheck(
                     f"{path}: TLC has only integers of 32 bits; change or remove the field {min(fields)!r}"
                 )
             files[str(path)] = list(values.values()) if has_lines else values[0]
-        write_modules(self.texts | substitutes(self.tool, self.libraries, files, self._environment), folder)
-        (folder / LOG_FILE).write_text(log.text, encoding="utf-8")
+        modules = substitutes(self.tool, self.libraries, [LOG_FILE, *files], self._environment)
+        write_modules(self.texts | modules, folder)
+        if "Json" not in modules:
+            (folder / LOG_FILE).write_bytes(log.as_json)
+            return
+        (folder / "Json.class").write_bytes(reader_class("Json"))
+        for number, content in enumerate([log.serialized, *map(serialize, files.values())]):
+            (folder / f"{number}.value").write_bytes(content)
 
     def _reads_of_log(self, events: Expression) -> list[Read]:
         """Return the calls that read the log. Several are alternatives, such as the branches of one IF."""
@@ -201,19 +206,6 @@ def _variables_in(expressions: Iterable[Expression]) -> dict[str, str]:
     """Return the environment variables that these expressions may name."""
     names = (each.name for each in expressions if each.kind in (Kind.STRING, Kind.FIELD))
     return {name: os.environ[name] for name in names if name in os.environ}
-
-
-def _json_literal(value: Any) -> str:
-    """Return a JSON value as TLC's own module Json reads it."""
-    if isinstance(value, list):  # SANY is very slow on long lines
-        return "<<" + ",\n".join(map(_json_literal, value)) + ">>"
-    if isinstance(value, dict) and value:
-        if all(re.fullmatch(r"[a-z]\w*", name, re.ASCII) for name in value):
-            return "[" + ", ".join(f"{name} |-> {_json_literal(each)}" for name, each in value.items()) + "]"
-        return "(" + " @@ ".join(f"{literal(name)} :> {_json_literal(each)}" for name, each in value.items()) + ")"
-    if value is None:
-        raise CannotCheck("TLC cannot read the JSON value null; leave such fields out")
-    return literal(value)
 
 
 def _reads_at_once(value: Expression) -> int:

@@ -112,7 +112,7 @@ def read_module(
     for keyword, _ in tlc_config.sections(config):
         if keyword in _UNSUPPORTED:
             raise CannotCheck(f"{config_file}: --trace-module does not support {keyword}; remove that section")
-    texts = module_texts([file.parent, *libraries]) | substitutes(tool, libraries, {}, {})
+    texts = module_texts([file.parent, *libraries]) | substitutes(tool, libraries, (), {})
 
     def parsed(changed: Mapping[str, str]) -> Source:
         texts.update(changed)

@@ -13,7 +13,7 @@ from checker.errors import CannotCheck
 from checker.tla import tlc_config
 from checker.tla.expression import Kind, spelling
 from checker.trace_module.inputs import strings_in
-from checker.trace_module.log import fields_of, kind_field
+from checker.trace_module.log import Columns, columns, fields_of, kind_field, strings_among
 from checker.trace_module.module import TraceModule
 
 SLIP_LETTERS_MAX: Final = 2
@@ -24,17 +24,19 @@ NAMED_MAX: Final = 10
 NODE_FIELDS: Final = ("node", "nodeid", "nid", "server", "host", "replica")
 
 
-def compare_names(module: TraceModule, records: Sequence[Any], actions: dict[str, bool | None]) -> list[str]:
+def compare_names(
+    module: TraceModule, records: Sequence[Any], fields: Columns, actions: dict[str, bool | None]
+) -> list[str]:
     """Return notes on the kinds of events that the module never names, and on its optional fields that never occur.
 
-    `actions` says whether the logs have taken each action of the spec. Raises CannotCheck for a near miss.
+    `fields` has the columns of `records`. `actions` says whether the logs have taken each action of the spec. Raises
+    CannotCheck for a near miss.
     """
-    rows = [dict(fields_of(record)) for record in records]
-    strings, field = module.strings, kind_field(records, module.strings)
+    strings, field = module.strings, kind_field(fields, module.strings)
     mentioned = strings | {each.name for each in module.source.walk() if each.kind == Kind.FIELD}
-    keys = {key for path in {path for row in rows for path in row} for key in _keys(path)}
-    values = {value for row in rows for value in row.values() if isinstance(value, str)}
-    kinds = {kind for row in rows if isinstance(kind := row.get(field), str)}
+    keys = {key for path in fields for key in _keys(path)}
+    values = set[str]().union(*map(strings_among, fields.values()))
+    kinds = strings_among(fields.get(field, ()))
     unnamed, optional = sorted(kinds - strings), _optional_fields(module)
     absent, unused = sorted(optional - keys), strings_in(module.source.walk()) - values - keys
     untaken = {spelling(name) for name, is_taken in actions.items() if is_taken is False}
@@ -48,7 +50,8 @@ def compare_names(module: TraceModule, records: Sequence[Any], actions: dict[str
             if near := _respelt(name, unread) if name in keys else similar(name, unread, may_abbreviate=True):
                 yield near, f"{module.name} looks for the field {name!r}, but the log has {near!r}"
         events = kinds | (strings & set(map(spelling, actions)))
-        others = {(path, str(value)) for row in rows if field and field not in row for path, value in row.items()}
+        rows = (dict(fields_of(each)) for each in records) if field and len(fields[field]) != len(records) else ()
+        others = {(path, str(value)) for row in rows if field not in row for path, value in row.items()}
         for path, value in sorted(others):
             is_kind = value in events or (value in strings and similar(path, [field]))
             if is_kind and not mentioned.issuperset(_keys(path)):
@@ -62,10 +65,10 @@ def compare_names(module: TraceModule, records: Sequence[Any], actions: dict[str
 
 def require_whole_runs(module: TraceModule, logs: Sequence[Sequence[Any]]) -> None:
     """Raise CannotCheck if each of several logs has the records of another single node. Each is checked alone."""
-    rows = [[dict(fields_of(record)) for record in records] for records in logs] if len(logs) > 1 else [[]]
-    for path in {path for row in rows[0][:1] for path in row} - module.intended:
+    tables = [columns(records) for records in logs] if len(logs) > 1 else [{}]
+    for path in tables[0].keys() - module.intended:
         if _plain(_keys(path)[-1]) in NODE_FIELDS:
-            nodes = [{str(row.get(path)) for row in own} for own in rows]
+            nodes = [set(map(str, own.get(path, [None]))) for own in tables]
             if all(len(own) == 1 for own in nodes) and len(set[str]().union(*nodes)) == len(logs):
                 finding = f"each log has its own {path!r}, but is checked as a whole run; merge the nodes' logs first"
                 raise CannotCheck(tlc_config.unless_intended({path: finding}))

@@ -1,25 +1,33 @@
 """Explains why a trace module refuses a log: the event, the state before it, and the conjunct that is false.
 
-The search is repeated up to the first states at the refused event, where checker/replay/probe.py finds the attempt to
-consume the event that came closest.
+The run that finds a violated invariant also prints why it is false. If no step consumes an event, the search is
+repeated up to the first states at that event, where checker/replay/probe.py finds the attempt that came closest. That
+needs a copy of the actions for this kind of event, which would only slow down a run that may accept the log.
 """
 
 import json
+from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from dataclasses import replace
+from itertools import pairwise
 from typing import Any, Final
 
-from checker.replay import probe
-from checker.replay.evaluate import Evaluated
-from checker.replay.explain import CAUSES_MAX, NOT_A_STEP, condition_lines, titled
+import msgspec
+
+from checker.replay import path, probe
+from checker.replay.evaluate import EVENTS_BEFORE, VISITED_MAX, Evaluated
+from checker.replay.explain import NOT_A_STEP, RAW_CHARACTERS_MAX, condition_lines, titled
+from checker.replay.reasons import Reasons
+from checker.terminal import one_line
 from checker.tla import expression as ex
 from checker.tla import tla_source, tla_value, tlc_config
 from checker.tla.expression import Expression, Kind, canonical
 from checker.tla.literals import as_json
 from checker.tla.printer import Printer
-from checker.tla.tla_value import Value, differences, parse
+from checker.tla.tla_value import Value, cut, differences, parse
 from checker.trace_module.inputs import reads_in, strings_in
-from checker.trace_module.log import Log, fields_of, kind_field, kind_of
+from checker.trace_module.log import UNNAMED, Log, columns, fields_of, kind_field, kind_of
 from checker.trace_module.module import TraceModule
 from checker.trace_module.search import POSITION, REGISTER, Additions, Outcome, run_tlc
 from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
@@ -30,21 +38,42 @@ EARLIER_SHOWN: Final = 3
 _INVERTED: Final = "if this violation is how the module signals success, name the formula with --set-aside"
 
 
+def reasons_of(module: TraceModule) -> tuple[Reasons, dict[int, str]]:
+    """Return `Additions.reasons` for the module's invariants, after the builder that can read their values."""
+    source = module.source
+    builder = Reasons(source.without(_not_copied(module)))
+    return builder, {
+        number: builder.expression(_body(module, formula), source.printer)
+        for number, (keyword, _, formula) in enumerate(module.formulas.kept)
+        if keyword == "INVARIANT"
+    }
+
+
 def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | None) -> Anomaly:
     """Return the anomaly for a refused log. This runs TLC again, unless TLC has already named the cause."""
-    position, field = outcome.refused_at, kind_field(log.records, module.strings)
+    position, fields, steps = outcome.refused_at, columns(log.records), outcome.path
     assert position is not None
-    events = {at: as_json(parse(text)) for at, text in outcome.events.items() if at <= position}
-    kind, line = kind_of(events.get(position, {}), field), _lines(log, events).get(position, 0)
+    field, first = kind_field(fields, module.strings), max(1, position - EVENTS_BEFORE)
+    is_selection = outcome.length != len(log.records)
+    needed = range(1 if is_selection else first, position + 1)
+    events = {at: as_json(parse(text)) for at, text in sorted(outcome.events.items()) if at in needed}
+    indices = _indices(log, events, is_selection=is_selection)
+    events = {at: log.records[indices[at]] if at in indices else each for at, each in events.items() if at >= first}
+    lines_of = {at: log.lines[index] for at, index in indices.items()}
+    kind, line = kind_of(events.get(position, {}), field), lines_of.get(position, 0)
+    last = dict(steps[-1][1]) if steps else {}
     if outcome.broken:
         watched = {*module.source.variables_behind(module.source.named(outcome.broken))} & {*module.position_variables}
         note = _INVERTED if watched and position >= outcome.length else ""
-        found = Evaluated(state=dict(outcome.state), note=note, reason=f"{outcome.broken} is violated")
+        found = Evaluated(_violated(module, outcome), last, note=note, reason=f"{outcome.broken} is violated")
     elif outcome.mismatch:
-        found = Evaluated(state=dict(outcome.state), reason=f"its values do not fit the spec: {outcome.mismatch}")
+        found = Evaluated(state=last, reason=f"its values do not fit the spec: {outcome.mismatch}")
     else:
-        others = {kind_of(each, field) for each in log.records} - {kind}
+        others = {UNNAMED, *map(one_line, set(map(str, fields.get(field, ()))))} - {kind}
         found = _nearest_attempt(module, log, position, kind, others, timeout_s)
+        moments = path.paths(found.printed).get(1, [])
+        if moments and moments[-1].cursor == position:
+            steps = [(each.cursor, dict(zip(module.source.variables, each.texts, strict=True))) for each in moments]
     earlier = [f"{at} {json.dumps(events[at])}" for at in sorted(events, reverse=True) if at < position]
     state = [f"{name}: {text}" for name, text in found.state.items()]
     lines = [
@@ -55,7 +84,8 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
         *titled("the preceding events, newest first", earlier[:EARLIER_SHOWN]),
         *([f"  {found.note}"] if found.note else []),
     ]
-    context = [_shown(at, events[at], field) for at in sorted(events)[-CAUSES_MAX:]] if position in events else []
+    shown = {at: _shown(log, at, each, field, lines_of.get(at, 0)) for at, each in events.items()}
+    context = _with_states(module, shown, steps) if position in events else []
     event = RefusedEvent(
         id=str(position),
         action=kind,
@@ -84,6 +114,9 @@ class _PlainValues:
     def show(self, name: str, value: Value) -> str:
         return tla_value.show(value, None, _undecoded)
 
+    def compare(self, name: str, old: Value, new: Value) -> list[str]:
+        return tla_value.changes(name, old, new, None, _undecoded)
+
     def false_conjunct(self, formula: Expression, sides: Sequence[Value], of: str) -> Conjunct:
         text, place = self._source.text(formula), self._source.place(formula)
         if len(sides) != 2:
@@ -96,9 +129,7 @@ class _EventCopy(probe.InstrumentedCopy):
     """An instrumented copy of those parts of a next-state relation that may consume one kind of event."""
 
     def __init__(self, module: TraceModule, kind: str, others: Collection[str], *, is_thorough: bool) -> None:
-        definitions = module.source.definitions.items()
-        called = frozenset(name for name, each in definitions if module.replacements.misapplied_in(each.body))
-        super().__init__(module.source, called, is_thorough=is_thorough)
+        super().__init__(module.source, _not_copied(module), is_thorough=is_thorough)
         self._position = set(module.position_variables)
         self._kind, self._others = kind, others
 
@@ -125,10 +156,35 @@ class _EventCopy(probe.InstrumentedCopy):
         return iter(())  # the fields of an event exist only if the conjunct about its kind has held
 
 
+def _not_copied(module: TraceModule) -> frozenset[str]:
+    """Return the definitions whose bodies would mean something else in a copy."""
+    definitions = module.source.definitions.items()
+    return frozenset(name for name, each in definitions if module.replacements.misapplied_in(each.body))
+
+
+def _body(module: TraceModule, formula: Expression) -> Expression:
+    """Return the definition of a formula that is only a name, if it may be copied."""
+    is_name = formula.kind == Kind.DEFINITION and not formula.operands
+    body = module.source.expanded(formula) if is_name else None
+    return body if body and not module.replacements.misapplied_in(body) else formula
+
+
+def _violated(module: TraceModule, outcome: Outcome) -> list[Conjunct]:
+    """Return the violated invariant, with the values that make it false."""
+    if outcome.reason is None:
+        return []
+    (number, text), presenter = outcome.reason, _PlainValues(module.source)
+    builder, formula = reasons_of(module)[0], module.formulas.kept[number][2]
+    lines = list(builder.lines(parse(text), presenter.show, presenter.false_conjunct))
+    return [Conjunct(module.source.text(formula), False, differences=lines, place=module.source.place(formula))]
+
+
 def _nearest_attempt(
     module: TraceModule, log: Log, position: int, kind: str, others: Collection[str], timeout_s: float | None
 ) -> Evaluated:
     presenter = _PlainValues(module.source)
+    first, variables = str(max(1, position - EVENTS_BEFORE)), module.source.variables
+    visiting = path.visiting(path.Progress("1", POSITION), first, str(position), variables, VISITED_MAX)
     for is_thorough in (True, False):  # see `probe.probe`
         copy = _EventCopy(module, kind, others, is_thorough=is_thorough)
         consumes = f"({copy.formula(module.next, module.source.printer)} /\\ ({module.position})' > {position})"
@@ -136,36 +192,70 @@ def _nearest_attempt(
         count = f"TLCGet({REGISTER})"
         counts = f'TLCSet({REGISTER}, {count} + 1) /\\ ({count} >= {position + STATES_MAX} => TLCSet("exit", TRUE))'
         probed = f"Probed__ == {POSITION} = {position} => ({probe.attempts_at('1', presenter, consumes)} /\\ {counts})"
-        result = run_tlc(module, log, timeout_s, Additions("\n".join([*copy.definitions, probed]), "(Probed__ = TRUE)"))
+        additions = Additions(
+            "\n".join([*copy.definitions, visiting, probed]), "((Visit__ /\\ Probed__) = TRUE)", prints_events=False
+        )
+        result = run_tlc(module, log, timeout_s, additions)
         if result.error is None:
             if states := probe.dead_ends(result.printed).get(1):
-                return probe.nearest_attempt(presenter, copy, states)
+                return replace(probe.nearest_attempt(presenter, copy, states), printed=result.printed)
             names = dict.fromkeys(name for keyword, name, _ in module.formulas.kept if keyword == "CONSTRAINT")
             constraints = " or ".join([*names, *tlc_config.names(module.config, "ACTION_CONSTRAINT")])
             breaks = f"breaks the constraint {constraints} or " if constraints else ""
-            return Evaluated(reason=f"a step consumes it, but {breaks}does not lead to the final state")
+            reason = f"a step consumes it, but {breaks}does not lead to the final state"
+            return Evaluated(reason=reason, printed=result.printed)
     return Evaluated(note=f"TLC could not look into the action: {result.error}")
 
 
-def _lines(log: Log, events: Mapping[int, Any]) -> dict[int, int]:
-    """Return the line of each event that is an unchanged record of the log, by its position."""
+def _indices(log: Log, events: Mapping[int, Any], *, is_selection: bool) -> dict[int, int]:
+    """Return the index in `log.records` of each event that is an unchanged record, by its position.
 
-    def comparable(value: Any) -> set[tuple[str, Any]]:
-        """TLC changes large numbers and fractions, and does not tell an empty object from an empty array."""
-        fields = (pair for pair in fields_of(value) if isinstance(pair[1], int | float) or pair[1])
-        return {(path, each if isinstance(each, str) else int(each) % 2**32) for path, each in fields}
+    If the module selects among the records, `events` must begin with the first event.
+    """
 
-    records, lines, start = list(map(comparable, log.records)), {}, 0
-    for position in sorted(events):
-        with suppress(ValueError):
-            start = records.index(comparable(events[position]), max(start, position - 1)) + 1
-            lines[position] = log.lines[start - 1]
-    return lines
+    def comparable(value: Any) -> frozenset[tuple[str, Any]]:
+        """TLC does not tell an empty object from an empty array."""
+        return frozenset(pair for pair in fields_of(value) if isinstance(pair[1], int) or pair[1])
+
+    if not is_selection and all(comparable(each) == comparable(log.records[at - 1]) for at, each in events.items()):
+        return {at: at - 1 for at in events}
+    indices, found, start = defaultdict[object, list[int]](list), {}, 0
+    for index, record in enumerate(log.records):
+        indices[comparable(record)].append(index)
+    for position, event in events.items():
+        equal = indices[comparable(event)]
+        if (at := bisect_left(equal, max(start, position - 1))) < len(equal):
+            found[position], start = equal[at], equal[at] + 1
+    return found
 
 
-def _shown(position: int, event: Any, field: str) -> ShownEvent:
-    fields = {path: json.dumps(value) for path, value in fields_of(event) if path != field}
-    return ShownEvent(str(position), "log", kind_of(event, field), fields=fields)
+def _shown(log: Log, position: int, event: Any, field: str, line: int) -> ShownEvent:
+    fields = {name: json.dumps(value) for name, value in fields_of(event) if name != field}
+    raw = cut(log.texts[line - 1] if line else json.dumps(event), RAW_CHARACTERS_MAX)
+    return ShownEvent(
+        str(position), "log", kind_of(event, field), fields=fields, file=str(log.file), line=line, raw=raw
+    )
+
+
+def _with_states(
+    module: TraceModule, events: Mapping[int, ShownEvent], steps: Sequence[tuple[int, Mapping[str, str]]]
+) -> list[ShownEvent]:
+    """Return the events with the states that they have led to. `steps` has the position and the state along a path."""
+    states: list[Mapping[str, str]] = []
+    taken, guessed = list[tuple[int, int]](), 0
+    for (position, before), (following, after) in pairwise(steps):
+        if position in events:
+            states = states or [before]
+            if following > position:
+                states.append(after)
+                taken.append((position, guessed))
+            guessed = 0 if following > position else guessed + 1
+    states = [{name: text for name, text in each.items() if name not in module.position_variables} for each in states]
+    presenter, shown = _PlainValues(module.source), dict(events)
+    changes = path.state_changes(states, presenter.show, presenter.compare)
+    for (position, guessed), (state, lines) in zip(taken, changes, strict=True):
+        shown[position] = msgspec.structs.replace(shown[position], state=state, changes=lines, guessed=guessed)
+    return list(shown.values())
 
 
 def _undecoded(domain: str, number: int) -> str:
