@@ -124,12 +124,9 @@ class _LogSubject:
 def _add_guards(found: Findings, module: TraceModule, subjects: Sequence[_LogSubject]) -> None:
     guards, inputs = Guards(module.source, [module.next]), copy(module.inputs)
     inputs.texts = guards.watching(inputs.texts)
-    constraints = replace(module.formulas, kept=[each for each in module.formulas.kept if each[0] == "CONSTRAINT"])
     try:
         for each in subjects:
-            guards.record(
-                each.accepted_path(replace(module, inputs=inputs, formulas=constraints), Additions()).tlc.printed
-            )
+            guards.record(each.accepted_path(replace(module.unchecked, inputs=inputs), Additions()).tlc.printed)
         found.add("guard", guards.unexercised())
     except CannotCheck as error:
         found.undecided["guard"] = str(error)

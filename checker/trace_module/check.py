@@ -15,6 +15,7 @@ from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.scope import Detail, Inputs, Scope, counted
 from checker.tla import tlc
+from checker.trace_module.checkpoints import saving
 from checker.trace_module.coverage import ActionCounter
 from checker.trace_module.inputs import LEVEL
 from checker.trace_module.log import Log, columns, placeholder_fields, read_log
@@ -166,7 +167,8 @@ def _decide(
     """
     _, reasons = reasons_of(module)
     limit_s = min(COMBINED_S + COMBINED_PER_RECORD_S * len(log.records), COMBINED_MAX_S, timeout_s or COMBINED_MAX_S)
-    result = run_tlc(module, log, limit_s, replace(counter.additions(), reasons=reasons, prints_events=prints_events))
+    combined = replace(saving(module, counter.additions()), reasons=reasons, prints_events=prints_events)
+    result = run_tlc(module, log, limit_s, combined)
     if not result.error:
         outcome = outcome_of(module, result)
         counter.add(log, outcome)

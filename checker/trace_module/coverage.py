@@ -93,9 +93,7 @@ class ActionCounter:
         if log.file in self._counted or (additions := self._counting()) == Additions():
             self._counted.add(log.file)
             return
-        formulas = self._module.formulas
-        unchecked = replace(formulas, kept=[each for each in formulas.kept if each[0] == "CONSTRAINT"])
-        module = replace(self._module, formulas=unchecked, is_exhaustive=False)
+        module = replace(self._module.unchecked, is_exhaustive=False)
         with suppress(CannotCheck):
             timeout_s = GRACE_S + 2 * checked.tlc.seconds
             self._record(log, search(module, log, timeout_s, replace(additions, prints_events=False)))

@@ -81,6 +81,12 @@ class TraceModule:
         )
 
     @property
+    def unchecked(self) -> "TraceModule":
+        """This module with its constraints, but without its invariants and properties."""
+        constraints = [each for each in self.formulas.kept if each[0] == "CONSTRAINT"]
+        return replace(self, formulas=replace(self.formulas, kept=constraints))
+
+    @property
     def strings(self) -> set[str]:
         """The string literals of the modules and of the configuration."""
         return strings_in(self.source.walk()).union(tlc_config.strings(self.config))

@@ -1,8 +1,8 @@
 """Explains why a trace module refuses a log: the event, the state before it, and the conjunct that is false.
 
 The run that finds a violated invariant also prints why it is false. If no step consumes an event, the search is
-repeated up to the first states at that event, where checker/replay/probe.py finds the attempt that came closest. That
-needs a copy of the actions for this kind of event, which would only slow down a run that may accept the log.
+repeated from a checkpoint to the first states at that event, where checker/replay/probe.py finds the attempt that came
+closest. That needs a copy of the actions for this kind of event, which would slow down a run that accepts its log.
 """
 
 import json
@@ -26,6 +26,7 @@ from checker.tla.expression import Expression, Kind, canonical
 from checker.tla.literals import as_json
 from checker.tla.printer import Printer
 from checker.tla.tla_value import Value, cut, differences, parse
+from checker.trace_module.checkpoints import resuming
 from checker.trace_module.inputs import reads_in, strings_in
 from checker.trace_module.log import UNNAMED, Log, columns, fields_of, kind_field, kind_of
 from checker.trace_module.module import TraceModule
@@ -70,7 +71,7 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
         found = Evaluated(state=last, reason=f"its values do not fit the spec: {outcome.mismatch}")
     else:
         others = {UNNAMED, *map(one_line, set(map(str, fields.get(field, ()))))} - {kind}
-        found = _nearest_attempt(module, log, position, kind, others, timeout_s)
+        found = _nearest_attempt(module.unchecked, log, outcome, kind, others, timeout_s)
         moments = path.paths(found.printed).get(1, [])
         if moments and moments[-1].cursor == position:
             steps = [(each.cursor, dict(zip(module.source.variables, each.texts, strict=True))) for each in moments]
@@ -180,11 +181,12 @@ def _violated(module: TraceModule, outcome: Outcome) -> list[Conjunct]:
 
 
 def _nearest_attempt(
-    module: TraceModule, log: Log, position: int, kind: str, others: Collection[str], timeout_s: float | None
+    module: TraceModule, log: Log, outcome: Outcome, kind: str, others: Collection[str], timeout_s: float | None
 ) -> Evaluated:
-    presenter = _PlainValues(module.source)
-    first, variables = str(max(1, position - EVENTS_BEFORE)), module.source.variables
-    visiting = path.visiting(path.Progress("1", POSITION), first, str(position), variables, VISITED_MAX)
+    presenter, position = _PlainValues(module.source), outcome.refused_at
+    assert position is not None
+    first, variables = max(1, position - EVENTS_BEFORE), module.source.variables
+    visiting = path.visiting(path.Progress("1", POSITION), str(first), str(position), variables, VISITED_MAX)
     for is_thorough in (True, False):  # see `probe.probe`
         copy = _EventCopy(module, kind, others, is_thorough=is_thorough)
         consumes = f"({copy.formula(module.next, module.source.printer)} /\\ ({module.position})' > {position})"
@@ -195,7 +197,10 @@ def _nearest_attempt(
         additions = Additions(
             "\n".join([*copy.definitions, visiting, probed]), "((Visit__ /\\ Probed__) = TRUE)", prints_events=False
         )
-        result = run_tlc(module, log, timeout_s, additions)
+        resumed = resuming(module, outcome, first, additions)
+        result = run_tlc(module, log, timeout_s, resumed or additions)
+        if resumed and (result.error or not probe.dead_ends(result.printed).get(1)):
+            result = run_tlc(module, log, timeout_s, additions)
         if result.error is None:
             if states := probe.dead_ends(result.printed).get(1):
                 return replace(probe.nearest_attempt(presenter, copy, states), printed=result.printed)

@@ -22,7 +22,7 @@ from checker.errors import CannotCheck
 from checker.replay.evaluate import EVENTS_BEFORE
 from checker.tla import counterexample, tlc_config
 from checker.tla.expression import Kind, Level
-from checker.tla.literals import INTEGER_MAX, literal
+from checker.tla.literals import literal
 from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
 from checker.tla.tlc import TlcResult
@@ -43,7 +43,7 @@ HEAP_MB: Final = 4096
 STATES_KEPT: Final = 1000
 _START, _EVENT, _END, _FURTHEST = Mark("start"), Mark("event"), Mark("end"), Mark("furthest")
 _MISSED, _EXITED, _VIOLATED, _REASON = Mark("missed"), Mark("exited"), Mark("violated"), Mark("reason")
-_SENTINEL: Final = str(-INTEGER_MAX)
+_SENTINEL: Final = str(-(10**9))
 _FIRST_PATH: Final = "--first-path stops at the first behaviour that consumes the log"
 _TEMPLATE: Final = r"""---- MODULE {module} ----
 EXTENDS {name}, Integers, Sequences, TLC
@@ -61,13 +61,14 @@ Recent__(last__) == \* If the module selects among the records, only all events 
     \A at__ \in (IF Length__ = {record_count} THEN last__ - {events_before} - 1 ELSE 1)..last__ :
         at__ \in 1..Length__ => {print_recent}
 Exited__ == (TLCGet({exit_register}) /\ TLCGet({register}) < Length__ /\ IsFirst__("exited")) => {print_exited}
-Reached__ == TLCSet({register}, position__) /\ TLCSet(Stepped__, TLCGet(Stepped__) + 1) {print_reached}
+Reached__ == TLCSet({register}, position__) /\ {reached}
+Positions__ == (Sentinel__ + 1)..Length__
 GoesOn__ ==
-    IF position__ > Length__ THEN
+    IF position__ \in Positions__ THEN {exited}(position__ <= TLCGet({register}) \/ Reached__)
+    ELSE IF position__ > Length__ THEN
         IF {goal} THEN (IsFirst__("end") => TLCSet(9995, TRUE) /\ {print_end} /\ {print_furthest}) /\ {after_end}
         ELSE IsFirst__("missed") => {print_missed}
-    ELSE IF position__ = Sentinel__ THEN {print_furthest} /\ (TLCGet(9995) \/ Recent__(TLCGet({register}))) /\ FALSE
-    ELSE {exited}(position__ <= TLCGet({register}) \/ Reached__)
+    ELSE {print_furthest} /\ (TLCGet(9995) \/ Recent__(TLCGet({register}))) /\ FALSE
 Step__ == {next}
 Stutters__ == Step__ /\ ToString(<<{others}>>') = ToString(<<{others}>>)
 Next__ == IF GoesOn__ THEN {step} ELSE FALSE
@@ -84,6 +85,9 @@ class Additions:
     Attributes:
         before: A condition on a state that is about to be explored.
         after: A condition on each step.
+        reached: A true formula for each state that is the first to be explored at its position or beyond.
+        init: An initial predicate in place of the module's.
+        config: Further sections of the configuration.
         first_notes, notes: The value of `NOTES` in an initial state, and after a step.
         reasons: An expression to print if an invariant is false, by the invariant's index in `Formulas.kept`.
         prints_events: Whether TLC prints each event that it reaches. That is slow, but shows where an error arises.
@@ -92,6 +96,9 @@ class Additions:
     definitions: str = ""
     before: str = "TRUE"
     after: str = "TRUE"
+    reached: str = "TRUE"
+    init: str = ""
+    config: str = ""
     first_notes: str = "{}"
     notes: str = NOTES
     reasons: Mapping[int, str] = field(default_factory=dict)
@@ -141,11 +148,14 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
         f"{POSITION}' <= {POSITION} + 1" if module.formulas.counts_steps else "TRUE",
         f"{NOTES}' = ({additions.notes})",
     ]
+    reached = [
+        "TRUE" if module.formulas.counts_steps else "TLCSet(Stepped__, TLCGet(Stepped__) + 1)",
+        _EVENT.print(POSITION, f"{module.events}[{POSITION}]") if additions.prints_events else "TRUE",
+        additions.reached,
+    ]
     text = _TEMPLATE.format(
         print_start=_START.print(module.position, "Length__"),
-        print_reached="/\\ " + _EVENT.print(POSITION, f"{module.events}[{POSITION}]")
-        if additions.prints_events
-        else "",
+        reached=_conjunction(reached),
         print_recent="TRUE" if additions.prints_events else _EVENT.print("at__", f"{module.events}[at__]"),
         print_furthest=_FURTHEST.print(f"TLCGet({REGISTER})", "TLCGet(Stepped__)"),
         print_end=_END.print(POSITION, NOTES),
@@ -163,17 +173,17 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
         goal=" /\\ ".join(operand(each) for _, each in module.formulas.goals) or "TRUE",
         events=module.events,
         position=module.position,
-        init=" /\\ ".join(map(operand, module.init)),
+        init=additions.init or " /\\ ".join(map(operand, module.init)),
         first_notes=additions.first_notes,
         next=operand(module.next),
-        step=" /\\ ".join(each for each in step if each != "TRUE"),
+        step=_conjunction(step),
         others=", ".join(each for each in module.source.variables if each not in module.position_variables),
         view=", ".join(_view(module)),
         definitions=additions.definitions,
         formulas="\n".join(f"{name} == {text}" for name, (_, _, text) in formulas.items()),
     )
     config = tlc_config.without(module.config, "VIEW", *(["SYMMETRY"] if module.is_exhaustive else []))
-    config += "INIT Init__\nNEXT Next__\nVIEW View__\n"
+    config += f"INIT Init__\nNEXT Next__\nVIEW View__\n{additions.config}"
     config += "".join(f"{keyword} {name}\n" for name, (keyword, _, _) in formulas.items())
     with tempfile.TemporaryDirectory(prefix="trace-module-") as scratch:
         module.inputs.write(log, Path(scratch))
@@ -224,7 +234,7 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
     return Outcome(
         tlc=replace(result, distinct=result.distinct - 1),  # without the sentinel
         length=length,
-        stepped=int(stepped),
+        stepped=max(0, furthest - min(starts) + 1) if module.formulas.counts_steps else int(stepped),
         events=events,
         refused_at=refused_at and min(refused_at, length),
         broken=result.violated and names.get(result.violated, " or ".join(module.properties) or result.violated),
@@ -238,6 +248,11 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
 def has_begun_reason(result: TlcResult) -> bool:
     """Return whether TLC has begun to evaluate one of `Additions.reasons`, which may then be the cause of an error."""
     return any(_VIOLATED.found_in(result.printed))
+
+
+def _conjunction(conjuncts: Sequence[str]) -> str:
+    """TLC evaluates the result for each event, so it leaves out what is TRUE."""
+    return " /\\ ".join(each for each in conjuncts if each != "TRUE") or "TRUE"
 
 
 def _path(result: TlcResult, start: int) -> list[tuple[int, Mapping[str, str]]]:
