@@ -22,7 +22,7 @@ from checker.trace_module.log import Log, columns, placeholder_fields, read_log
 from checker.trace_module.module import TraceModule, read_module
 from checker.trace_module.near_misses import compare_names, require_whole_runs
 from checker.trace_module.refusal import explain, reasons_of
-from checker.trace_module.search import Additions, Outcome, has_begun_reason, outcome_of, run_tlc
+from checker.trace_module.search import Additions, Outcome, has_failed_in_reason, outcome_of, run_tlc
 from checker.verdict import TRACE, Check, ReplayDetails, Verdict
 from checker.verify import Options
 
@@ -174,8 +174,8 @@ def _decide(
         counter.add(log, outcome)
         if outcome.refused_at is None or outcome.refused_at in outcome.events or prints_events:
             return outcome
-    if has_begun_reason(result) or (
-        (result := run_tlc(module, log, timeout_s, Additions(reasons=reasons))).error and has_begun_reason(result)
-    ):
+    if not has_failed_in_reason(result):
+        result = run_tlc(module, log, timeout_s, Additions(reasons=reasons))
+    if has_failed_in_reason(result):
         result = run_tlc(module, log, timeout_s, Additions())
     return outcome_of(module, result)

@@ -245,9 +245,9 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
     )
 
 
-def has_begun_reason(result: TlcResult) -> bool:
-    """Return whether TLC has begun to evaluate one of `Additions.reasons`, which may then be the cause of an error."""
-    return any(_VIOLATED.found_in(result.printed))
+def has_failed_in_reason(result: TlcResult) -> bool:
+    """Return whether TLC has failed after it had begun to evaluate one of `Additions.reasons`."""
+    return bool(result.error) and any(_VIOLATED.found_in(result.printed))
 
 
 def _conjunction(conjuncts: Sequence[str]) -> str:
