@@ -66,10 +66,11 @@ def compare_names(
 def require_whole_runs(module: TraceModule, logs: Sequence[Sequence[Any]]) -> None:
     """Raise CannotCheck if each of several logs has the records of another single node. Each is checked alone."""
     tables = [columns(records) for records in logs] if len(logs) > 1 else [{}]
-    for path in tables[0].keys() - module.intended:
+    for path in sorted(tables[0].keys() - module.intended):
         if _plain(_keys(path)[-1]) in NODE_FIELDS:
-            nodes = [set(map(str, own.get(path, [None]))) for own in tables]
-            if all(len(own) == 1 for own in nodes) and len(set[str]().union(*nodes)) == len(logs):
+            is_everywhere = all(len(own.get(path, ())) >= len(log) for own, log in zip(tables, logs, strict=True))
+            nodes = [set(map(str, own.get(path, ()))) for own in tables]
+            if is_everywhere and all(len(own) == 1 for own in nodes) and len(set[str]().union(*nodes)) == len(logs):
                 finding = f"each log has its own {path!r}, but is checked as a whole run; merge the nodes' logs first"
                 raise CannotCheck(tlc_config.unless_intended({path: finding}))
 

@@ -58,7 +58,7 @@ def test_a_configuration_of_the_spec_itself_is_named_as_the_cause(tmp_path: Path
 
 def test_the_logs_of_single_nodes_are_not_whole_runs() -> None:
     module, of_a, of_b = cast(Any, SimpleNamespace(intended=frozenset())), [{"node": "a"}], [{"node": "b"}]
-    for logs in ([of_a], [of_a, of_a], [of_a + of_b, of_b]):
+    for logs in ([of_a], [of_a, of_a], [of_a + of_b, of_b], [[*of_a, {"x": 1}], [*of_b, {"x": 1}]]):
         require_whole_runs(module, logs)
     with pytest.raises(CannotCheck, match="merge the nodes' logs"):
         require_whole_runs(module, [of_a, of_b])
