@@ -2,6 +2,7 @@
 
 A trace that leaves choices open needs only one path to its end. A breadth-first search visits all the others first.
 In an old release, TLC's unused queue in memory becomes a stack, and takes the place of its queue on disk.
+The patch also has the class with which such a release reads the log of a trace module (see serialized.py).
 """
 
 import tempfile
@@ -14,6 +15,7 @@ import xxhash
 from checker.errors import CannotCheck
 from checker.tla.defects.class_file import Classes, Unfit
 from checker.tla.features import REMEDY
+from checker.tla.serialized import READER, reader_class
 from checker.tla.user_cache import process_cache, user_cache
 
 _OWN_STACK: Final = "tlc2/tool/queue/StateDeque.class"
@@ -40,8 +42,9 @@ def stack_patch(file: Path, digest: str, earlier: Path | None) -> Path | None:
 
 
 def _patch(jar: zipfile.ZipFile, digest: str, earlier: Path | None, folder: Path) -> Path:
-    corrections = earlier.read_bytes() if earlier else b""
-    if zipfile.is_zipfile(patch := folder / f"depth-first-{digest}-{xxhash.xxh3_64_hexdigest(corrections)}.jar"):
+    corrections, reader = earlier.read_bytes() if earlier else b"", reader_class()
+    version = xxhash.xxh3_64_hexdigest(corrections + reader)
+    if zipfile.is_zipfile(patch := folder / f"depth-first-{digest}-{version}.jar"):
         return patch
     try:
         _use_stack(classes := Classes(jar))
@@ -51,6 +54,8 @@ def _patch(jar: zipfile.ZipFile, digest: str, earlier: Path | None, folder: Path
     with tempfile.TemporaryDirectory(dir=folder) as scratch:  # another process may do the same meanwhile
         (draft := Path(scratch, patch.name)).write_bytes(corrections)
         classes.add_to(draft)
+        with zipfile.ZipFile(draft, "a") as archive:
+            archive.writestr(zipfile.ZipInfo(f"{READER}.class"), reader)
         draft.replace(patch)
     return patch
 

@@ -7,7 +7,6 @@ Such a module reads a JSON log itself, and keeps its position in the log in a va
     position.py     finds the sequence of events, and the position in it
     formulas.py     separates the properties of the system from the module's own test of acceptance
     inputs.py       prepares copies of the modules that read a given log, on any release of TLC
-    serialized.py   passes a log to a TLC that cannot read JSON
     search.py       has TLC search for a path to the end of the log
     coverage.py     finds the actions of the spec that such a path takes
     checkpoints.py  lets a search begin shortly before a refused event

@@ -12,13 +12,13 @@ from typing import Final, NamedTuple
 
 from checker.errors import CannotCheck
 from checker.tla import expression as ex
+from checker.tla import serialized
 from checker.tla.expression import Expression, Kind, canonical
 from checker.tla.libraries import module_texts, without_comments, write_modules
 from checker.tla.literals import literal
 from checker.tla.tla_source import Source
 from checker.tla.tlc import Tool
 from checker.trace_module.log import Log, columns, placeholder_fields, read_json
-from checker.trace_module.serialized import OPERATOR, reader_class, serialize
 
 LOG_FILE: Final = "log.json"
 LEVEL: Final = "level__"
@@ -67,12 +67,13 @@ def substitutes(
         files: The names under which files may be read. Their values are in `0.value`, `1.value`, and so on.
         environment: The value of IOEnv.
     """
-    modules = {}
+    modules: dict[str, list[str]] = {}
     if "Json" in tool.features.missing_modules:
         cases = "".join(f"name__ = {literal(name)} -> Json{number}__\n  [] " for number, name in enumerate(files))
+        modules[serialized.MODULE] = [f"{serialized.OPERATOR}(file__) == FALSE"]
         modules["Json"] = [
-            f"{OPERATOR}(file__) == FALSE",
-            *(f'Json{number}__ == {OPERATOR}("{number}.value")' for number in range(len(files))),
+            f"LOCAL INSTANCE {serialized.MODULE}",
+            *(f'Json{number}__ == {serialized.OPERATOR}("{number}.value")' for number in range(len(files))),
             f"JsonDeserialize(name__) == CASE {cases or 'FALSE -> 0 [] '}"
             f'OTHER -> Assert(FALSE, <<name__, "was not found, or is a computed name, which needs a current TLC">>)',
             "ndJsonDeserialize(name__) == JsonDeserialize(name__)",
@@ -147,8 +148,7 @@ class Inputs:
         if "Json" not in modules:
             (folder / LOG_FILE).write_bytes(log.as_json)
             return
-        (folder / "Json.class").write_bytes(reader_class("Json"))
-        for number, content in enumerate([log.serialized, *map(serialize, files.values())]):
+        for number, content in enumerate([log.serialized, *map(serialized.serialize, files.values())]):
             (folder / f"{number}.value").write_bytes(content)
 
     def _reads_of_log(self, events: Expression) -> list[Read]:

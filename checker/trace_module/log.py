@@ -17,7 +17,7 @@ from checker.errors import CannotCheck
 from checker.terminal import one_line
 from checker.text import read_lines, read_text, require_shallow
 from checker.tla.literals import INTEGER_MAX
-from checker.trace_module.serialized import serialize
+from checker.tla.serialized import serialize
 
 UNNAMED: Final = "(unnamed)"
 """The kind of an event that lacks the field which names the kind."""

@@ -10,7 +10,7 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.scope import SpecScope
 from checker.tla import expression as ex
-from checker.tla import sany, temporal, tla_source, tlc_config
+from checker.tla import sany, serialized, temporal, tla_source, tlc_config
 from checker.tla.actions import Replacements
 from checker.tla.expression import Expression, Kind, Level
 from checker.tla.libraries import module_texts
@@ -122,7 +122,7 @@ def read_module(
 
     def parsed(changed: Mapping[str, str]) -> Source:
         texts.update(changed)
-        return tla_source.parse(tool.parser, texts, file.stem, hidden=("Json", "IOUtils"))
+        return tla_source.parse(tool.parser, texts, file.stem, hidden=("Json", "IOUtils", serialized.MODULE))
 
     def analysed(original: Source, text: str | None) -> tuple[Source, Sequence[Expression], Expression, Position]:
         source = _substituted(original, config)

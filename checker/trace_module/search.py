@@ -20,7 +20,7 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.replay.evaluate import EVENTS_BEFORE
-from checker.tla import counterexample, tlc_config
+from checker.tla import counterexample, serialized, tlc_config
 from checker.tla.expression import Kind, Level
 from checker.tla.literals import literal
 from checker.tla.marks import Mark
@@ -46,7 +46,7 @@ _MISSED, _EXITED, _VIOLATED, _REASON = Mark("missed"), Mark("exited"), Mark("vio
 _SENTINEL: Final = str(-(10**9))
 _FIRST_PATH: Final = "--first-path stops at the first behaviour that consumes the log"
 _TEMPLATE: Final = r"""---- MODULE {module} ----
-EXTENDS {name}, Integers, Sequences, TLC
+EXTENDS {name}, Integers, Sequences, TLC{reader}
 VARIABLES position__, notes__
 Length__ == Len({events})
 Sentinel__ == {sentinel}
@@ -170,6 +170,7 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
         record_count=len(log.records),
         events_before=EVENTS_BEFORE,
         name=module.name,
+        reader=f", {serialized.MODULE}" if "Json" in module.inputs.tool.features.missing_modules else "",
         goal=" /\\ ".join(operand(each) for _, each in module.formulas.goals) or "TRUE",
         events=module.events,
         position=module.position,

@@ -75,7 +75,9 @@ def test_tlc_gets_every_kind_of_json_value(tmp_path: Path) -> None:
     body += r""" /\ Len(Log[2].long) = 40000 /\ Log[2].long[40000] = 3 /\ Log[2].none = <<>> /\ Log[2].a # Log[2].b"""
     first = {"n": -7, "on": True, "off": False, "text": 'a"\\b', "in": {"items": [1, 2]}}
     second = {"long": [3] * 40_000, "none": [], "a": "é", "b": "è"}
-    assert check(tmp_path, module_with(tmp_path, body), [first, second], position="i").status == "accepted"
+    module = module_with(tmp_path, "J == INSTANCE Json\n" + body.replace("ndJson", "J!ndJson"))
+    module.write_text(module.read_text().replace("Json, ", ""))
+    assert check(tmp_path, module, [first, second], position="i").status == "accepted"
 
 
 def test_columns_has_the_fields_of_all_records() -> None:

@@ -1,7 +1,8 @@
 """Passes JSON values to a TLC that lacks the module Json, in the binary format in which TLC saves its own values.
 
-The parser of TLA+ needs about a hundred times as long for the same values as literals. A module that declares
-`OPERATOR` gets its definition from `reader_class`, because TLC prefers a Java class of the module's name.
+The parser of TLA+ is many times slower on the same values as literals. If the root module extends a module named
+`MODULE` that defines `OPERATOR`, TLC replaces the operator by a method of `READER`. checker/tla/depth_first.py puts
+that class on the class path.
 """
 
 import struct
@@ -12,8 +13,10 @@ from checker.errors import CannotCheck
 from checker.tla.defects.class_file import PUBLIC, STATIC, ClassFile
 from checker.tla.literals import as_ascii
 
+MODULE: Final = "Serialized__"
 OPERATOR: Final = "Deserialized__"
-"""The operator that returns the value in a file of `serialize`, given the name of the file beside the class."""
+"""The operator that returns the value in a file of `serialize`, given the name of the file."""
+READER: Final = f"tlc2/module/{MODULE}"
 _BOOLEAN, _INTEGER, _STRING, _RECORD, _TUPLE = 0, 1, 3, 4, 7  # from tlc2.value.ValueConstants
 _TAGGED: Final = struct.Struct(">Bi").pack
 _SHORT_MAX: Final = 2**15 - 1
@@ -46,18 +49,17 @@ def serialize(value: Any) -> bytes:
     return encoded(value)
 
 
-@cache
-def reader_class(module: str) -> bytes:
-    """Return the Java class for a module that declares `OPERATOR`.
+def reader_class() -> bytes:
+    """Return the Java class `READER`.
 
     TLC looks up each string that it reads in a map. The class is such a map, and interns the string on demand.
     """
     names = b"".join(
         struct.pack(f">BH{len(name)}sBH", 1, len(name), name.encode(), 7, index)
-        for index, name in ((1, module), (3, _MAP))
+        for index, name in ((1, READER), (3, _MAP))
     )
     empty = struct.pack(">IHHH", 0xCAFEBABE, 0, 52, 5) + names + struct.pack(">7H", PUBLIC, 2, 4, 0, 0, 0, 0)
-    reader, new = ClassFile(module, empty), f"new {module}, dup, invokespecial {module}.<init>:()V"
+    reader, new = ClassFile(READER, empty), f"new {READER}, dup, invokespecial {READER}.<init>:()V"
     reader.add(PUBLIC, "<init>:()V", f"aload_0, invokespecial {_MAP}.<init>:()V, return")
     reader.add(
         PUBLIC,
@@ -69,11 +71,9 @@ def reader_class(module: str) -> bytes:
         PUBLIC | STATIC,
         f"{OPERATOR}:(Ltlc2/value/impl/StringValue;)Ltlc2/value/IValue;",
         f"""new {_STREAM}, dup, new java/io/File, dup
-        {new}, invokevirtual java/lang/Object.getClass:()Ljava/lang/Class;
         aload_0, getfield tlc2/value/impl/StringValue.val:Lutil/UniqueString;
         invokevirtual java/lang/Object.toString:(){_TEXT}
-        invokevirtual java/lang/Class.getResource:({_TEXT})Ljava/net/URL;
-        invokevirtual java/net/URL.toURI:()Ljava/net/URI;, invokespecial java/io/File.<init>:(Ljava/net/URI;)V
+        invokespecial java/io/File.<init>:({_TEXT})V
         iconst_0, invokespecial {_STREAM}.<init>:(Ljava/io/File;Z)V
         dup, {new}, invokevirtual {_STREAM}.read:(Ljava/util/Map;)Ltlc2/value/IValue;
         swap, invokevirtual {_STREAM}.close:()V, areturn""",
