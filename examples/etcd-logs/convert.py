@@ -31,8 +31,16 @@ def convert(records: list[Record]) -> Iterator[tuple[Record, Record]]:
     names = {event.pop("id"): record["$file"] for record, event in events if "id" in event} | {"0": None}
     for _, event in events:
         event |= {key: names[event[key]] for key in ("peer", "vote") if key in event}
-    for _, of_node in groupby(events, lambda pair: pair[0]["$file"]):
-        yield from steps(list(of_node))
+    rejections = [(record["$file"], event) for record, event in events if event.get("message") == "MsgAppResp"]
+    for node, of_node in groupby(events, lambda pair: pair[0]["$file"]):
+        for record, event in steps(list(of_node)):
+            if event["event"] in ("Campaign", "SeeTerm"):
+                event["rejected"] = [
+                    leader
+                    for leader, seen in rejections
+                    if seen["peer"] == node and seen["term"] < event["term"] and seen["ts"] >= event["ts"]
+                ]
+            yield record, event
 
 
 def parse(record: Record) -> Record | None:
