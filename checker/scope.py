@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 LISTED_MAX: Final = 20  # names in one line; the JSON has all
-GUESSED: Final = "it is guessed, so no event shows when or how the program took it"
+GUESSED: Final = "such a step may also be guessed, without an event that shows it"
 """The reason in `SpecScope.not_checked` for an action that TLC may take without an event."""
 NAMED_MAX: Final = 4  # actions or files in the summary
 

@@ -32,7 +32,7 @@ from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace_module.check import ModuleOptions, module_of
 from checker.trace_module.log import read_log
-from checker.trace_module.search import search
+from checker.trace_module.search import HEAP_MB, search
 from checker.untrusted import require_regular_files
 from checker.verify import Options, verify
 
@@ -82,7 +82,7 @@ def explain_command(
     else:
         refuse_options({"config": config, "position": position, "set-aside": set_aside or None}, "needs --trace-module")
         opened = _of_manifest(paths[0], options, at, key)
-    with Progress("explain", "replaying"), opened as subject:
+    with Progress("explain", "replaying"), tlc.resident_jvm(HEAP_MB), opened as subject:
         answer = ask(subject, expressions or (), watched or (), timeout_s)
     if as_json:
         echo_json(answer)
@@ -106,7 +106,7 @@ def _of_manifest(run: Path, options: Options, at: str | None, key: str | None) -
         key, event = next((each for each in refused if each[1].action in manifest.kinds), (key, None))
         at = event.id if event else str(len(behaviours[traces.keys.index(key) if key in traces.keys else 0]))
     number, position = located(traces, behaviours, at, key)
-    tool = tlc.locate(options.tlc_jar).with_resident()
+    tool = tlc.locate(options.tlc_jar)
     with Replay(
         manifest, traces, tool.depth_first() if manifest.branching and not manifest.spec else tool, jvms=1
     ) as replay:

@@ -277,6 +277,10 @@ def _actions(source: Source, action: Action, *, is_whole: bool = False) -> Itera
     if formula.operator == ex.OR or (formula.operator == ex.AND and len(formula.operands) == 1):
         for part in formula.operands:
             yield from _actions(source, replace(action, formula=part), is_whole=is_whole)
+    elif formula.operator == ex.AND and len(lists := [each for each in formula.operands if _lists_actions(each)]) == 1:
+        for each in _actions(source, replace(action, formula=lists[0])):
+            parts = [each.formula if part is lists[0] else part for part in formula.operands]
+            yield replace(each, formula=ex.all_of(parts))
     elif formula.is_bounded_exists and not any(each.is_tuple for each in formula.bounds):
         sets = (*action.sets, *((each.names[0], each.members) for each in formula.bounds if each.members))
         inner = Action(action.name, sets, formula.operands[0], action.printer.binding(formula.binds))
@@ -287,6 +291,11 @@ def _actions(source: Source, action: Action, *, is_whole: bool = False) -> Itera
         called = filter(None, (source.definitions.get(each.operator) for each in formula.walk()))
         names = (ex.spelling(each.name) for each in called if each.body.is_action)
         yield replace(action, name=next(filter(str.isidentifier, names), action.name))
+
+
+def _lists_actions(formula: Expression) -> bool:
+    """Return whether a formula is a choice among named actions, which a history variable's update may stand beside."""
+    return formula.operator == ex.OR and all(each.is_action and not each.has_prime for each in formula.operands)
 
 
 def _is_group(source: Source, call: Expression, *, is_whole: bool) -> bool:

@@ -163,7 +163,7 @@ class Driver:
         named = re.search(r"identifier (\w+) is either undefined|is not assigned: (\w+)", error)
         if named is None or (name := named[1] or named[2]) not in self.variables:
             return ""
-        return f"its action does not determine {name}', or reads it too early; add a conjunct such as UNCHANGED {name}"
+        return f"its action does not determine {name}', or reads it too early; add the conjunct that Next has for it"
 
     def quote(self, error: str) -> str:
         """Return text to append to an error of TLC, which quotes the line of the generated module that the error cites.

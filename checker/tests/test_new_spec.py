@@ -132,6 +132,20 @@ def test_a_spec_without_nodes_that_ends_is_checked_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
+def test_the_update_of_a_history_variable_joins_each_action(tmp_path: Path) -> None:
+    module = tmp_path / "Dial.tla"
+    module.write_text(r"""---- MODULE Dial ----
+EXTENDS Naturals
+VARIABLES x, seen
+Init == x = 0 /\ seen = {}
+Turn(n) == x < 4 /\ x' = x + n
+Reset == x > 0 /\ x' = 0
+Next == ((\E n \in 1..2 : Turn(n)) \/ Reset) /\ seen' = seen \cup {x}
+====""")
+    verdict = json.loads(CliRunner().invoke(app, [*new_spec(module, tmp_path / "made"), "--json"]).stdout)
+    assert (verdict["status"], list(verdict["replay"]["coverage"])) == ("accepted", ["Turn", "Reset"])
+
+
 def test_a_constant_that_breaks_the_spec_is_reported_with_the_error_of_tlc(tmp_path: Path) -> None:
     result = CliRunner().invoke(app, ["new-spec", str(SPEC), "--out", str(tmp_path), "--constant", 'MaxTerm="many"'])
     assert result.exit_code == 2 and "integer" in result.output and "Server was guessed" in result.output

@@ -13,7 +13,7 @@ from checker.identity import Identity, gist
 from checker.replay.coverage import ALL, never_taken
 from checker.report import JUNIT_FILE, REPORT_FILE, as_junit
 from checker.report.summary import heading, known_clause, summary_line
-from checker.scope import Scope, counted
+from checker.scope import GUESSED, Scope, counted
 from checker.terminal import printable
 from checker.untrusted import replace_file
 from checker.verdict import TRACE, Anomaly, Check, KnownAnomalies, Status, Verdict
@@ -246,8 +246,12 @@ class SearchReport(msgspec.Struct, kw_only=True):
         if not self.coverage:
             return ""
         accepted = sum(row[ALL] for row in self.coverage.values())
-        never = ", ".join(_first(self.never_reached(), 4 * LISTED_MAX))
-        reached = f"never reached: {never}" if never else "every kind of event and every branch was reached"
+        guessed = {name for spec in self.scope.specs for name, why in spec.not_checked.items() if why == GUESSED}
+        missed: dict[str, list[str]] = {}
+        for name in self.never_reached():
+            missed.setdefault("at most guessed" if name in guessed else "never reached", []).append(name)
+        lists = (f"{title}: {', '.join(_first(names, 4 * LISTED_MAX))}" for title, names in missed.items())
+        reached = "; ".join(lists) or "every kind of event and every branch was reached"
         if not self.actions:
             reached += "; the spec may have further actions, which were not counted"
         return f"TLC accepted {accepted:,} of {counted(self.events, 'event')}; {reached}"
