@@ -24,7 +24,7 @@ from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.provenance.choice import WhichSpecs, chosen_specs
 from checker.questions.answers import ask
-from checker.questions.subjects import OfManifest, OfModule, Subject, located
+from checker.questions.subjects import OfManifest, OfModule, Subject, Violation, located
 from checker.replay.replay import Replay
 from checker.terminal import echo, echo_json
 from checker.tla import tlc
@@ -100,17 +100,21 @@ def _of_manifest(run: Path, options: Options, at: str | None, key: str | None) -
     behaviours = behaviours_of(traces, manifest)
     if not any(behaviours):
         raise CannotCheck(f"{run}: the traces have no event of {manifest.name}")
+    violated = ""
     if at is None:
         verdict = verify(run, replace(options, specs=WhichSpecs.CURRENT, is_brief=True, varies_fields=False))
         refused = ((each.key, each.event) for each in verdict.anomalies if each.event and key in (None, each.key))
         key, event = next((each for each in refused if each[1].action in manifest.kinds), (key, None))
+        violated = event.violated if event else ""
         at = event.id if event else str(len(behaviours[traces.keys.index(key) if key in traces.keys else 0]))
     number, position = located(traces, behaviours, at, key)
     tool = tlc.locate(options.tlc_jar)
     with Replay(
         manifest, traces, tool.depth_first() if manifest.branching and not manifest.spec else tool, jvms=1
     ) as replay:
-        yield OfManifest(replay, number, behaviours[number], position)
+        yield OfManifest(
+            replay, number, behaviours[number], position, Violation(position, violated) if violated else None
+        )
 
 
 @contextmanager
@@ -119,9 +123,7 @@ def _of_module(paths: Sequence[Path], wanted: ModuleOptions, options: Options, a
         raise CannotCheck("with --trace-module, each log is a trace of its own; name only one")
     module = module_of(wanted, options)
     log = read_log(paths[0], has_lines=module.inputs.has_lines)
-    if at is None:
-        outcome = search(module, log, options.timeout_s)
-        at = str(outcome.refused_at or outcome.length)
-    if not at.isdecimal() or not int(at):
+    if at is not None and not (at.isdecimal() and int(at)):
         raise CannotCheck(f"--at {at}: with --trace-module, give the event's position, from 1, as the module counts it")
-    yield OfModule(module, log, int(at))
+    outcome = search(module, log, options.timeout_s)
+    yield OfModule(module, log, outcome, int(at or outcome.refused_at or outcome.length))

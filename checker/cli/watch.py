@@ -44,6 +44,7 @@ class Inputs:
     def __init__(self, logs: Sequence[Path], outputs: Collection[Path]) -> None:
         self._logs = [each.resolve() for each in logs]
         self._outputs = {each.resolve() for each in outputs}
+        self._output_folders = self._outputs - set(self._logs)
         self._outputs |= {folder for each in self._outputs for folder in each.parents if not folder.exists()}
         self._outputs -= set(self._logs)
         libraries = (sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib"))
@@ -103,7 +104,7 @@ class Inputs:
 
     def _state(self, path: Path) -> object:
         try:
-            if (real := Path(os.path.realpath(path))) in self._outputs:
+            if (real := Path(os.path.realpath(path))) in self._outputs or real.parent in self._output_folders:
                 return None
             if not path.is_dir():
                 status = path.stat()

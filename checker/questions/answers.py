@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Final
 
 import msgspec
@@ -16,16 +16,13 @@ from checker.tla import expression as ex
 from checker.tla import tla_value
 from checker.tla.actions import Disjunct
 from checker.tla.expression import Bound, Expression
-from checker.tla.tla_source import Source, one_line
-from checker.tla.tla_value import Set, Shape, Text, cut, items_of, parse
+from checker.tla.mismatch import brief
+from checker.tla.tla_source import Source
+from checker.tla.tla_value import Set, Shape, Text, Value, cut, items_of, parse
 
 ENABLED_TIMEOUT_S: Final = 20.0
 ARGUMENTS_SHOWN: Final = 6
 _INFINITE: Final = frozenset(("Nat", "Int", "Real", "STRING", "Seq"))
-_CONTEXT: Final = re.compile(
-    r"^TLC threw an unexp.*?Exception\s*:|(?:The error occurred when TLC was evaluating|The behavior up to).*",
-    re.DOTALL,
-)
 
 
 class Change(msgspec.Struct, frozen=True):
@@ -40,7 +37,8 @@ class Answer(msgspec.Struct, kw_only=True):
     """What a replay says about one event. If the event is refused, all is about the state before it.
 
     Attributes:
-        guessed: The number of steps that TLC has guessed before the event.
+        violates: The invariant or property that the event breaks, if any.
+        guessed: The number of steps before the event's last one, whose changes are in `earlier_changes`.
         enabled: The actions of the spec that were possible before the event, with their arguments.
         values: The value of each expression of `--eval`.
         last_changes: The answer for each expression of `--when`.
@@ -50,7 +48,9 @@ class Answer(msgspec.Struct, kw_only=True):
     position: int
     line: str
     is_refused: bool
+    violates: str = ""
     guessed: int = 0
+    earlier_changes: list[str] = []
     state: dict[str, str] = {}
     changes: list[str] = []
     enabled: list[str] = []
@@ -61,11 +61,12 @@ class Answer(msgspec.Struct, kw_only=True):
     def lines(self) -> Iterator[str]:
         """Yield the answer as text."""
         side = "before" if self.is_refused else "after"
-        yield f"{self.event}" + (": no step of the spec allows it" if self.is_refused else "")
+        verdict = f": it violates {self.violates}" if self.violates else ""
+        yield self.event + (": no step of the spec allows it" if self.is_refused else verdict)
         yield f"  {cut(self.line, RAW_CHARACTERS_MAX)}"
         if self.state:
-            guesses = f", with {counted(self.guessed, 'earlier step')}" if self.guessed else ""
-            yield from () if self.is_refused else titled(f"what it changed{guesses}", self.changes or ["nothing"])
+            yield from titled(f"what {counted(self.guessed, 'earlier step')} changed", self.earlier_changes)
+            yield from () if self.is_refused else titled("what it changed", self.changes or ["nothing"])
             yield from titled(f"the state {side} it", [f"{name}: {text}" for name, text in self.state.items()])
             yield from titled("the actions that were enabled before it", self.enabled)
         yield from (f"  {side} it, {expression} = {value}" for expression, value in self.values.items())
@@ -83,29 +84,40 @@ def ask(subject: Subject, expressions: Sequence[str], watched: Sequence[str], ti
     Raises CannotCheck if the replay does not get to the event, or if TLC cannot evaluate an expression.
     """
     variables = () if expressions or watched else subject.variables
-    moments, error = subject.walk(*subject.window, variables, timeout_s)
-    after = next((each for each in moments if each.has_taken(subject.position)), None)
-    before = next((each for each in reversed(moments) if not each.has_taken(subject.position)), None)
-    if before is None or (after is None and before.cursor != subject.position):
-        if error:
-            raise CannotCheck(_short(error))
-        raise CannotCheck("the replay does not take this event; `checker verify` shows where it ends")
+    position = subject.position
+    moments, error = subject.walk(*subject.window, variables or ["0"], timeout_s)
+    violation = subject.violation
+    earlier = list(takewhile(lambda each: not each.has_taken(position), moments))
+    after = next(iter(moments[len(earlier) :]), None)
+    if after is None and violation and violation.position == position and earlier[1:]:
+        after = earlier.pop()  # a step that does not take the event
+    if not earlier or (after is None and (violation or earlier[-1].cursor != position)):
+        end = f"it ends at {subject.describe(violation.position)}, which violates {violation.name}" if violation else ""
+        end = end or "`checker verify` shows where it ends"
+        raise CannotCheck(brief(error) if error else f"the replay does not take this event; {end}")
+    before = earlier[-1]
+    start = next(each for each in earlier if (each.cursor, each.ahead) == (before.cursor, before.ahead))
     there = after or before
     answer = Answer(
-        event=subject.describe(subject.position),
-        position=subject.position,
+        event=subject.describe(position),
+        position=position,
         line=subject.raw(),
         is_refused=after is None,
-        guessed=there.guessed,
-        notes=[*subject.notes, *([f"TLC stopped: {_short(error)}"] if error and after is None else [])],
+        violates=violation.name if violation and violation.position == position else "",
+        guessed=len(earlier) - 1 - earlier.index(start),
+        notes=[*subject.notes, *([f"TLC stopped: {brief(error)}"] if error and after is None else [])],
     )
-    for name, old, new in zip(variables, before.texts, there.texts, strict=True):
+    for name, first, old, new in zip(variables, start.texts, before.texts, there.texts, strict=False):
         answer.state[name] = _shown(subject, name, new)
+        answer.earlier_changes += _changes(subject, name, first, old)
         answer.changes += _changes(subject, name, old, new)
     if variables:
         _add_enabled(answer, subject, before)
     for expression in expressions:
-        [text] = _evaluated(subject, there, [expression], timeout_s)
+        try:
+            [text] = _evaluated(subject, there, [expression], timeout_s)
+        except CannotCheck as failure:
+            raise CannotCheck(f"--eval {cut(expression, 80)!r}: {failure}") from None
         answer.values[expression] = _shown(subject, expression, text)
     for expression in watched:
         answer.last_changes[expression] = _last_change(subject, there, expression, timeout_s)
@@ -114,15 +126,15 @@ def ask(subject: Subject, expressions: Sequence[str], watched: Sequence[str], ti
 
 def _evaluated(subject: Subject, moment: Moment, expressions: Sequence[str], timeout_s: float | None) -> Sequence[str]:
     moments, error = subject.walk(moment.cursor, moment.cursor, expressions, timeout_s)
-    if (same := next((each for each in moments if each[:2] == moment[:2]), None)) is None:
-        raise CannotCheck(_short(error) if expressions[1:] else f"{cut(expressions[0], 80)}: {_short(error)}")
+    if (same := next((each for each in moments if each.level == moment.level), None)) is None:
+        raise CannotCheck(brief(error))
     return same.texts
 
 
 def _last_change(subject: Subject, moment: Moment, expression: str, timeout_s: float | None) -> Change:
     moments, error = subject.walk(1, moment.cursor, [expression], timeout_s)
-    if (end := next((at for at, each in enumerate(moments) if each[:2] == moment[:2]), None)) is None:
-        raise CannotCheck(f"{expression} must have a value in every state, so guard it with IF: {_short(error)}")
+    if (end := next((at for at, each in enumerate(moments) if each.level == moment.level), None)) is None:
+        raise CannotCheck(f"{expression} must have a value in every state, so guard it with IF: {brief(error)}")
     value = _shown(subject, expression, moments[end].texts[0])
     for later, earlier in pairwise(reversed(moments[: end + 1])):
         if changes := _changes(subject, expression, earlier.texts[0], later.texts[0]):
@@ -131,17 +143,11 @@ def _last_change(subject: Subject, moment: Moment, expression: str, timeout_s: f
 
 
 def _add_enabled(answer: Answer, subject: Subject, moment: Moment) -> None:
+    known = len(answer.notes)
     actions = [each for each in subject.actions if _is_enumerable(subject.source, each)]
     if others := dict.fromkeys(each.name for each in subject.actions if each not in actions):
         answer.notes.append(f"TLC cannot try all arguments of {listed(list(others))}, which may have been enabled")
-    if not actions:
-        return
-    try:
-        texts = _evaluated(subject, moment, [_arguments(subject.source, each) for each in actions], ENABLED_TIMEOUT_S)
-    except CannotCheck as error:
-        answer.notes.append(f"the enabled actions are not known: {cut(str(error))}")
-        return
-    for action, found in zip(actions, map(parse, texts), strict=True):
+    for action, found in _possible(answer, subject, moment, actions):
         names = [ex.spelling(name) for each in action.context if isinstance(each, Bound) for name in each.names]
         calls = []
         for member in found.members if isinstance(found, Set) else ():
@@ -155,7 +161,24 @@ def _add_enabled(answer: Answer, subject: Subject, moment: Moment) -> None:
         more = f"; and {len(calls) - ARGUMENTS_SHOWN:,} more" if calls[ARGUMENTS_SHOWN:] else ""
         arguments = f" for {'; '.join(calls[:ARGUMENTS_SHOWN])}{more}" if names else ""
         answer.enabled += [subject.source.text(action.formula) + arguments] if calls else []
-    answer.enabled = answer.enabled or ([] if others else ["none"])
+    answer.enabled = answer.enabled or (["none"] if len(answer.notes) == known else [])
+
+
+def _possible(
+    answer: Answer, subject: Subject, moment: Moment, actions: Sequence[Disjunct]
+) -> Iterator[tuple[Disjunct, Value]]:
+    """Yield each action with the value of `_arguments`. Those that TLC cannot evaluate get a note instead."""
+    expressions, half = [_arguments(subject.source, each) for each in actions], len(actions) // 2
+    try:
+        texts = _evaluated(subject, moment, expressions, ENABLED_TIMEOUT_S) if actions else ()
+    except CannotCheck as error:
+        if half:
+            yield from _possible(answer, subject, moment, actions[:half])
+            yield from _possible(answer, subject, moment, actions[half:])
+        else:
+            answer.notes.append(f"{actions[0].name} may have been enabled; TLC cannot evaluate it: {cut(str(error))}")
+    else:
+        yield from zip(actions, map(parse, texts), strict=True)
 
 
 def _is_enumerable(source: Source, action: Disjunct) -> bool:
@@ -185,7 +208,7 @@ def _arguments(source: Source, action: Disjunct) -> str:
 
 
 def _shape(subject: Subject, expression: str) -> Shape | None:
-    """Return the shape of a variable, or of a part of it such as `promised[1]` or `heads[n].ballot`."""
+    """Return the shape of a variable, or of a part of it such as `promised[1]` or `heads[n].time`."""
     found = re.fullmatch(r"\s*(\w+)((?:\[[^][]*\]|\.\w+)*)\s*", expression)
     shape = subject.shapes.get(found[1]) if found else None
     for step in re.findall(r"\[[^][]*\]|\.\w+", found[2]) if found else ():
@@ -201,10 +224,3 @@ def _changes(subject: Subject, expression: str, old: str, new: str) -> list[str]
     if old == new:
         return []
     return tla_value.changes(expression, parse(old), parse(new), _shape(subject, expression), subject.decode)
-
-
-def _short(error: str) -> str:
-    """Return an error of TLC without the positions in the generated module, which the user cannot look up."""
-    return one_line(
-        re.sub(r"line \d+, col \d+ to line \d+, col \d+ of module (?:Question|\w+__)", "", _CONTEXT.sub("", error))
-    )

@@ -193,7 +193,7 @@ def _search_lines(replay: Replay, key: int, position: int) -> Iterator[str]:
         places = traces.open_order.rivals(behaviour, position)
         lines = [one_line(replay, behaviour[place]) for place in places[:CAUSES_MAX]]
         lines += [f"and {len(places) - CAUSES_MAX:,} more"] if places[CAUSES_MAX:] else []
-        yield from titled("the events that were still open, and were also tried first", lines)
+        yield from titled("the events that may have come before it, and were also tried there", lines)
     yield "  this is the furthest point that the search reached, so the cause may be an earlier event"
 
 

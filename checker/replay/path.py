@@ -20,30 +20,37 @@ VALUE_CHARS_MAX: Final = 4_000
 """The length at which a value in the state of a `ShownEvent` loses its middle."""
 _VISITED: Final = Mark("path")
 _PLACE: Final = re.compile(r"<<\s*(\d+),\s*(\d+),\s*(-?\d+),\s*\{([^}]*)\},")
+_IS_END: Final = "TRUE"
+_END: Final = re.compile(rf"{_IS_END}\s*>>\s*$")
 _STRING: Final = re.compile(r'"((?:[^"\\]++|\\.)*+)"')
 
 
 class Moment(NamedTuple):
-    """A state between two events.
+    """A state between two events or, if `within` is the position of an event, before one of its steps.
 
     Attributes:
         cursor: The position, from 1, of the first event that has not been taken.
         ahead: The positions of the later events that have been taken.
         guessed: The number of steps since the previous event that were not the last of this state's event.
         texts: The value of each expression as TLC has printed it. It is empty outside the requested window.
+        level: The number of states up to this one.
     """
 
     cursor: int
     ahead: frozenset[int]
     guessed: int
     texts: Sequence[str]
+    level: int = 0
+    within: int = 0
 
     def has_taken(self, position: int) -> bool:
         return position < self.cursor or position in self.ahead
 
     def event_since(self, earlier: "Moment") -> int:
         """Return the position of the event that has led here from the moment before."""
-        return earlier.cursor if earlier.cursor < self.cursor else min(self.ahead - earlier.ahead, default=0)
+        if self.within or earlier.cursor < self.cursor:
+            return self.within or earlier.cursor
+        return min(self.ahead - earlier.ahead, default=self.cursor)
 
 
 class Progress(NamedTuple):
@@ -58,14 +65,18 @@ class Progress(NamedTuple):
 SEARCHING: Final = Progress(at="traceAt", ahead="traceAhead")
 
 
-def visiting(progress: Progress, first: str, last: str, expressions: Iterable[str], states_max: int = 2**30) -> str:
+def visiting(
+    progress: Progress, first: str, last: str, expressions: Iterable[str], states_max: int | None = None
+) -> str:
     """Return the definition of `Visit__`, a true formula that TLC must evaluate once in each state that it explores.
 
-    The expressions are printed while the cursor is from `first` to `last`, for at most `states_max` states.
+    The expressions are printed while the cursor is from `first` to `last`. With `states_max`, that happens only
+    between events, and in at most so many states.
     """
     trace, cursor, at, ahead = progress
     texts = ", ".join(f"ToString(\n{each}\n)" for each in expressions)
-    values = f"IF {at} = 0 /\\ {cursor} \\in ({first})..({last}) THEN <<{texts}>> ELSE <<>>"
+    is_shown, states_max = f"{at} = 0" if states_max else f"{at} >= 0", states_max or 2**30
+    values = f"IF {is_shown} /\\ {cursor} \\in ({first})..({last}) THEN <<{texts}>> ELSE <<>>"
     printed = _VISITED.print(trace, f'<<TLCGet("level"), {cursor}, {at}, {ahead}, {values}>>')
     count = f"TLCGet({REGISTER})"
     return (
@@ -73,6 +84,12 @@ def visiting(progress: Progress, first: str, last: str, expressions: Iterable[st
         f"  IF {cursor} >= ({first}) /\\ {count} < {states_max} THEN TLCSet({REGISTER}, {count} + 1) /\\ {printed}\n"
         f"  ELSE IF {count} \\in 1..{states_max - 1} /\\ {at} = 0 THEN {_VISITED.print(trace)} ELSE TRUE\n"
     )
+
+
+def arriving(cursor: str, expressions: Iterable[str]) -> str:
+    """Return a true action that prints the next state of trace 1, with which `paths` then ends the behaviour."""
+    texts = ", ".join(f"ToString(\n{each}\n)'" for each in expressions)
+    return _VISITED.print("1", f'<<TLCGet("level") + 1, {cursor}\', 0, {{}}, <<{texts}>>, {_IS_END}>>')
 
 
 def paths(printed: Iterable[str]) -> dict[int, list[Moment]]:
@@ -88,6 +105,8 @@ def paths(printed: Iterable[str]) -> dict[int, list[Moment]]:
         while parent and parent.level >= level:
             parent = parent.parent
         stacks[trace] = link = _Link(level, cursor, at, text, parent if parent and parent.level == level - 1 else None)
+        if _END.search(text):
+            return {trace: _moments(link)}
         if trace not in furthest or cursor > furthest[trace].cursor:
             furthest[trace] = link
     return {trace: _moments(link) for trace, link in furthest.items()}
@@ -108,10 +127,11 @@ def _moments(last: _Link) -> list[Moment]:
     moments, guessed = [], 0
     for link in reversed(links):
         guessed += link.at > 0
-        if link.at == 0 and (place := _PLACE.match(link.text)):
+        if link.at >= 0 and (place := _PLACE.match(link.text)):
             texts = [re.sub(r"\\(.)", r"\1", each) for each in _STRING.findall(link.text, place.end())]
-            moments.append(Moment(link.cursor, frozenset(map(int, re.findall(r"\d+", place[4]))), guessed, texts))
-            guessed = 0
+            ahead = frozenset(map(int, re.findall(r"\d+", place[4])))
+            moments += [Moment(link.cursor, ahead, guessed, texts, link.level, link.at)] if texts or not link.at else []
+            guessed = guessed if link.at else 0
     return moments
 
 

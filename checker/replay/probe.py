@@ -208,7 +208,8 @@ class InstrumentedCopy:
         number = self._add(_Point("formula", scope, self.source.text(formula), formula=formula))
         sides = list(map(printer.operand, _sides(formula)))
         shown = sides if self._is_thorough and not formula.is_action else []
-        if self._is_thorough and not formula.is_action and has_parts(self.source, formula):
+        may_assign = formula.is_action and formula.operator not in (ex.FOR_ALL, ex.NOT)
+        if self._is_thorough and not may_assign and has_parts(self.source, formula):
             sides = [self.reasons.expression(formula, printer)]
         held = f"{text} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number, shown)}"
         score = " + ".join(["0", *self._scores(later if self._is_thorough and _fields(formula) else (), printer)])

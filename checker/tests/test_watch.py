@@ -38,6 +38,7 @@ def save_by_renaming(file: Path) -> None:
         (Path.touch, "run/n2.log", True),
         (Path.touch, "run/report.html", False),
         (Path.mkdir, "run/out", False),
+        (save_by_renaming, "run/rechecked/junit.xml", False),
         (Path.touch, "run/.n1.log.swp", False),
         (Path.touch, "spec/notes.txt", False),
     ],
@@ -45,14 +46,17 @@ def save_by_renaming(file: Path) -> None:
 def test_only_what_a_check_could_read_is_a_change(
     tmp_path: Path, edit: Callable[[Path], None], name: str, is_change: bool
 ) -> None:
-    for folder in ("spec", "run", "elsewhere"):
+    for folder in ("spec", "run", "run/rechecked", "elsewhere"):
         (tmp_path / folder).mkdir()
     (tmp_path / "spec/Spec.tla").write_text("text")
-    inputs = watch.Inputs([tmp_path / "run"], [tmp_path / "spec/../run/report.html", tmp_path / "run/out/junit.xml"])
+    (tmp_path / "run/rechecked/junit.xml").write_text("text")
+    outputs = [tmp_path / each for each in ("spec/../run/report.html", "run/out/junit.xml", "run/rechecked")]
+    inputs = watch.Inputs([tmp_path / "run"], outputs)
     with inputs.recorded(), TemporaryDirectory() as scratch:
         Path(scratch, "Copy.tla").write_text((tmp_path / "spec/Spec.tla").read_text())
         Path(scratch, "Copy.tla").read_text()
         list((tmp_path / "run").iterdir())
+        (tmp_path / "run/rechecked/junit.xml").read_text()
         with suppress(FileNotFoundError):
             (tmp_path / "elsewhere/missing.txt").read_text()
     edit(tmp_path / name)

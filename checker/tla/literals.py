@@ -47,8 +47,12 @@ def model_constants(model_values: Collection[str]) -> dict[str, str]:
 
 
 def with_model_values(formula: str, model_values: Collection[str]) -> str:
-    """Return a TLA+ formula with each string literal in `model_values` replaced by that model value's constant."""
-    return re.sub(r'"((?:[^"\\\n]|\\.)*)"', lambda s: _constant(s[1]) if s[1] in model_values else s[0], formula)
+    """Return a TLA+ formula whose strings are those that TLC gets for logged text: a model value, or else ASCII."""
+
+    def converted(string: re.Match[str]) -> str:
+        return _constant(string[1]) if string[1] in model_values else as_ascii(string[0]).replace("\f", "\\f")
+
+    return re.sub(r'"((?:[^"\\\n]|\\.)*)"', converted, formula)
 
 
 def literal(value: object, *, sets: bool = False, model_values: Collection[str] = ()) -> str:

@@ -16,6 +16,21 @@ _MISMATCH: Final = re.compile(
     r".*?(?=\nline \d+, col|\nThe error occurred when|\nThe behavior up to|\Z)",
     re.DOTALL,
 )
+_NOISE: Final = re.compile(
+    r"^TLC threw an unexp.*?Exception\s*:|^Parsing or semantic analysis failed\."
+    r"|\*\*\*(?:Parse Error\*\*\*| Errors: \d+)"
+    r"|Semantic errors:|(?<=invariant )\w+__ |line \d+, col \d+ to line \d+, col \d+ of module (?:Question|\w+__)"
+    r"| at line \d+, column \d+(?= and token)"
+    r"|(?:The error occurred when TLC was evaluating|The behavior up to|Residual stack trace).*",
+    re.DOTALL,
+)
+_FRAME: Final = re.compile(r"Line (\d+), column \d+ to line \d+, column \d+ in (\w+)")
+
+
+def brief(error: str) -> str:
+    """Return an error of TLC on one line, with its innermost place, and without those in generated modules."""
+    own = [(line, module) for line, module in _FRAME.findall(error) if not re.fullmatch(r"Question|\w+__", module)]
+    return " ".join(_NOISE.sub("", error).split()) + (f" ({own[-1][1]}.tla:{own[-1][0]})" if own else "")
 
 
 def mismatch(error: str | None) -> str | None:

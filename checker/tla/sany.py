@@ -115,4 +115,6 @@ class Parser:
             if not re.search(r"\*\*\* ?(Errors|Abort|Parse Error)|Lexical error", output):
                 output = ended.stderr or f"it ended with exit code {ended.returncode}"
             lines = [line for line in output.splitlines() if not _NOISE.match(line) and scratch not in line]
-            raise SpecError(self.explained("\n".join([f"SANY cannot read {root}:", *lines])))
+            report = "\n".join([f"SANY cannot read {root}:", *lines])
+            first, *again = re.split(r"\n(?=Semantic errors:)", report)  # it repeats them for each extending module
+            raise SpecError(self.explained("\n".join([first, *again[-1:]])))

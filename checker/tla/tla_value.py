@@ -227,8 +227,8 @@ def show(value: Value, shape: Shape | None, decode: Decode) -> str:
             return str(value).lower()
         case int():
             return decode(shape.domain, value) if shape is not None and shape.domain else str(value)
-        case Text(text):
-            return text
+        case Text(text):  # this undoes `literals.as_ascii`
+            return re.sub(r"\\\\|\\f([0-9a-f]{1,5});", lambda at: chr(int(at[1], 16)) if at[1] else at[0], text)
         case Set(members):
             inner = shape.member if shape is not None else None
             if shape is not None and shape.domain == "set":

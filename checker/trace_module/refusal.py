@@ -21,9 +21,10 @@ from checker.replay.explain import NOT_A_STEP, RAW_CHARACTERS_MAX, condition_lin
 from checker.replay.reasons import Reasons
 from checker.terminal import one_line
 from checker.tla import expression as ex
-from checker.tla import tla_source, tla_value, tlc_config
+from checker.tla import temporal, tla_source, tla_value, tlc_config
 from checker.tla.expression import Expression, Kind, canonical
 from checker.tla.literals import as_json
+from checker.tla.marks import Mark
 from checker.tla.printer import Printer
 from checker.tla.tla_value import Value, cut, differences, parse
 from checker.trace_module.checkpoints import resuming
@@ -36,6 +37,7 @@ from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
 STATES_MAX: Final = 10
 """The number of states at a refused event in which the nearest attempt is looked for."""
 EARLIER_SHOWN: Final = 3
+_WHY: Final = Mark("why")
 _INVERTED: Final = "if this violation is how the module signals success, name the formula with --set-aside"
 
 
@@ -66,7 +68,9 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
     if outcome.broken:
         watched = {*module.source.variables_behind(module.source.named(outcome.broken))} & {*module.position_variables}
         note = _INVERTED if watched and position >= outcome.length else ""
-        found = Evaluated(_violated(module, outcome), last, note=note, reason=f"{outcome.broken} is violated")
+        found = Evaluated(
+            _violated(module, log, outcome, timeout_s), last, note=note, reason=f"{outcome.broken} is violated"
+        )
     elif outcome.mismatch:
         found = Evaluated(state=last, reason=f"its values do not fit the spec: {outcome.mismatch}")
     else:
@@ -77,11 +81,12 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
             steps = [(each.cursor, dict(zip(module.source.variables, each.texts, strict=True))) for each in moments]
     earlier = [f"{at} {json.dumps(events[at])}" for at in sorted(events, reverse=True) if at < position]
     state = [f"{name}: {text}" for name, text in found.state.items()]
+    side = "after" if steps and steps[-1][0] > position else "before"
     lines = [
         f"{log.file}{f':{line}' if line else ''}: {kind}, event {position} of {outcome.length}: {found.reason}",
         *titled("the event", [json.dumps(events[position])] if position in events else []),
         *condition_lines(found.conjuncts),
-        *titled("the state that violates it" if outcome.broken else "the state before it", state),
+        *titled("the state that violates it" if outcome.broken else f"the state {side} it", state),
         *titled("the preceding events, newest first", earlier[:EARLIER_SHOWN]),
         *([f"  {found.note}"] if found.note else []),
     ]
@@ -170,14 +175,35 @@ def _body(module: TraceModule, formula: Expression) -> Expression:
     return body if body and not module.replacements.misapplied_in(body) else formula
 
 
-def _violated(module: TraceModule, outcome: Outcome) -> list[Conjunct]:
-    """Return the violated invariant, with the values that make it false."""
-    if outcome.reason is None:
+def promises_of(module: TraceModule, name: str) -> Iterator[tuple[Expression, bool]]:
+    """Yield what each step must satisfy for an invariant or a property to hold, and whether that is an invariant."""
+    for keyword, own, formula in module.formulas.kept:
+        if keyword == "INVARIANT" and own == name:
+            yield formula, True
+        elif keyword == "PROPERTY" and own in name.split(" or "):
+            parts = (each for each in temporal.parts(module.source, formula) if each.kind != "initial")
+            yield from ((each.formula.operands[0], each.kind == "invariant") for each in parts)
+
+
+def _violated(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | None) -> list[Conjunct]:
+    """Return the violated invariant or property, with the values that make it false. A property takes another run."""
+    builder, source = reasons_of(module)[0], module.source
+    found, formulas = outcome.reason, [each[2] for each in module.formulas.kept]
+    if found is None:
+        promises = promises_of(module, outcome.broken or "")
+        formulas = [each for each, is_invariant in promises if not is_invariant and source.can_print(each)]
+        tests = [
+            f"(IF {source.printer.operand(each)} THEN TRUE"
+            f" ELSE {_WHY.print(str(number), builder.expression(each, source.printer))})"
+            for number, each in enumerate(formulas)
+        ]
+        additions = Additions(after=" /\\ ".join(tests), prints_events=False)
+        found = next(_WHY.found_in(run_tlc(module, log, timeout_s, additions).printed), None) if tests else None
+    if found is None:
         return []
-    (number, text), presenter = outcome.reason, _PlainValues(module.source)
-    builder, formula = reasons_of(module)[0], module.formulas.kept[number][2]
-    lines = list(builder.lines(parse(text), presenter.show, presenter.false_conjunct))
-    return [Conjunct(module.source.text(formula), False, differences=lines, place=module.source.place(formula))]
+    presenter, formula = _PlainValues(source), formulas[found[0]]
+    lines = list(builder.lines(parse(found[1]), presenter.show, presenter.false_conjunct))
+    return [Conjunct(source.text(formula), False, differences=lines, place=source.place(formula))]
 
 
 def _nearest_attempt(

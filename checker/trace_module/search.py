@@ -12,6 +12,7 @@ The furthest position is kept in a register. An old TLC has no hook at the end o
 a copy of an initial state, which lies at the bottom of the stack and has no successor.
 """
 
+import re
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -24,7 +25,7 @@ from checker.tla import counterexample, serialized, tlc_config
 from checker.tla.expression import Kind, Level
 from checker.tla.literals import literal
 from checker.tla.marks import Mark
-from checker.tla.mismatch import mismatch
+from checker.tla.mismatch import brief, mismatch
 from checker.tla.tlc import TlcResult
 from checker.trace_module.inputs import EXIT_REGISTER, LEVEL
 from checker.trace_module.log import Log, fields_of, require_no_placeholder
@@ -44,6 +45,7 @@ STATES_KEPT: Final = 1000
 _START, _EVENT, _END, _FURTHEST = Mark("start"), Mark("event"), Mark("end"), Mark("furthest")
 _MISSED, _EXITED, _VIOLATED, _REASON = Mark("missed"), Mark("exited"), Mark("violated"), Mark("reason")
 _SENTINEL: Final = str(-(10**9))
+_IN_PROMISE: Final = re.compile(r"Evaluating (?:invariant|action property) ")
 _FIRST_PATH: Final = "--first-path stops at the first behaviour that consumes the log"
 _TEMPLATE: Final = r"""---- MODULE {module} ----
 EXTENDS {name}, Integers, Sequences, TLC{reader}
@@ -66,7 +68,7 @@ Positions__ == (Sentinel__ + 1)..Length__
 GoesOn__ ==
     IF position__ \in Positions__ THEN {exited}(position__ <= TLCGet({register}) \/ Reached__)
     ELSE IF position__ > Length__ THEN
-        IF {goal} THEN (IsFirst__("end") => TLCSet(9995, TRUE) /\ {print_end} /\ {print_furthest}) /\ {after_end}
+        IF {goal} THEN (IsFirst__("end") => TLCSet(9995, TRUE) /\ {at_end} /\ {print_furthest}) /\ {after_end}
         ELSE IsFirst__("missed") => {print_missed}
     ELSE {print_furthest} /\ (TLCGet(9995) \/ Recent__(TLCGet({register}))) /\ FALSE
 Step__ == {next}
@@ -86,6 +88,7 @@ class Additions:
         before: A condition on a state that is about to be explored.
         after: A condition on each step.
         reached: A true formula for each state that is the first to be explored at its position or beyond.
+        at_end: A true formula for the first state in which the log is accepted.
         init: An initial predicate in place of the module's.
         config: Further sections of the configuration.
         first_notes, notes: The value of `NOTES` in an initial state, and after a step.
@@ -97,6 +100,7 @@ class Additions:
     before: str = "TRUE"
     after: str = "TRUE"
     reached: str = "TRUE"
+    at_end: str = "TRUE"
     init: str = ""
     config: str = ""
     first_notes: str = "{}"
@@ -158,7 +162,7 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
         reached=_conjunction(reached),
         print_recent="TRUE" if additions.prints_events else _EVENT.print("at__", f"{module.events}[at__]"),
         print_furthest=_FURTHEST.print(f"TLCGet({REGISTER})", "TLCGet(Stepped__)"),
-        print_end=_END.print(POSITION, NOTES),
+        at_end=_conjunction([_END.print(POSITION, NOTES), additions.at_end]),
         print_missed=_MISSED.print(POSITION),
         print_exited=_EXITED.print(POSITION),
         exited="Exited__ /\\ " if may_exit else "",
@@ -211,12 +215,11 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
     states = _path(result, min(starts, default=1))
     misfit = (mismatch(result.error) or result.false_formula) if states or events else None
     if result.error and ends and not result.false_formula:
-        raise CannotCheck(
-            f"the log was consumed, but the search of the other states failed: {misfit or result.error}; {_FIRST_PATH}"
-        )
+        cause = misfit or brief(result.error)
+        raise CannotCheck(f"the log was consumed, but the search of the other states failed: {cause}; {_FIRST_PATH}")
     if result.error and not misfit:
         progress = f"; the search had reached event {max(events):,}" if events else ""
-        raise CannotCheck((mismatch(result.error) or result.false_formula or result.error) + progress)
+        raise CannotCheck((mismatch(result.error) or result.false_formula or brief(result.error)) + progress)
     if wrong := [each for each in starts if each < 1 or (each > 1 and module.must_start_at_one)]:
         raise CannotCheck(f"{module.position} begins at {wrong[0]}; {ADVICE}")
     if not starts or not (furthest or ends or result.violated):
@@ -226,7 +229,8 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
     if not states and misfit:  # the bundled TLC prints no states for an error in a standard operator
         refused_at: int | None = max(events)
     elif result.violated or misfit:  # a violation belongs to the step that led to the last state
-        refused_at = (states if misfit else states[:-1] or states)[-1][0] if states else 1
+        is_in_action = misfit and not _IN_PROMISE.search(result.error or "")
+        refused_at = (states if is_in_action else states[:-1] or states)[-1][0] if states else 1
     else:
         refused_at = None if ends else furthest
     if refused_at is None:

@@ -79,7 +79,7 @@ def test_a_stale_read_of_a_register_is_named_by_its_id(lock: LockRun) -> None:
     ("model", "lines", "reason"),
     [
         ("register", [], "shows nothing"),
-        ("stack", [], "name a Python file, or one of register"),
+        ("stack", [], "name a Python file, a manifest, or one of register"),
         ("missing.py", [], "there is no model"),
         ("crashes.py", [], "ZeroDivisionError"),
         ("exits.py", [], "SystemExit"),

@@ -11,6 +11,7 @@ from checker.cli.main import app
 from checker.replay.path import Moment, paths, state_changes
 from checker.tests.replay.test_search import FETCHES, checked, log, prepared
 from checker.tests.support import event_of, refusals_of
+from checker.tests.trace_module.test_trace_module import COUNTS, check, module_with, values
 from checker.tla import tla_value
 from checker.tla.marks import Mark
 
@@ -28,7 +29,7 @@ def test_the_path_leaves_out_the_branches_from_which_the_search_has_returned() -
     visits = ['1, 1, 0, {}, <<"a">>', '2, 2, 0, {}, <<"wrong">>', "2, 1, -2, {}, <<>>", '3, 1, 0, {2}, <<"b">>']
     visits += ["4, 1, 1, {2}, <<>>", r'5, 3, 0, {}, <<"\"c\"">>', '3, 1, 0, {3}, <<"later">>']
     first, second, third = paths(mark.replace("VALUE", f"<<{each}>>") for each in visits)[1]
-    assert (first.texts, second.texts, third) == (["a"], ["b"], Moment(3, frozenset(), 1, ['"c"']))
+    assert (first.texts, second.texts, third) == (["a"], ["b"], Moment(3, frozenset(), 1, ['"c"'], 5))
     assert (second.event_since(first), third.event_since(second)) == (2, 1)
 
 
@@ -62,7 +63,8 @@ def test_in_a_search_the_state_is_that_of_the_behaviour_which_fits_the_later_eve
     for has, other in ("mn", "nm"):
         text = f"p Commit 1 9, p Write 1 10, {other} Has 0 50"
         answer = asked(tmp_path, text, "--at", "1", top=FETCHES, order="late = 3")
-        assert (answer["changes"], answer["guessed"]) == ([f"len[{has}]: 0 → 1", "commit: 0 → 1"], 1)
+        assert (answer["earlier_changes"], answer["changes"]) == ([f"len[{has}]: 0 → 1"], ["commit: 0 → 1"])
+        assert answer["guessed"] == 1 and "Commit" in answer["enabled"]
 
 
 @pytest.mark.deep
@@ -71,6 +73,15 @@ def test_the_state_that_breaks_an_invariant_can_be_asked(tmp_path: Path) -> None
     for top in ("", "branching = true"):
         answer = asked(tmp_path, text, "--eval", "Near", top=top, spec=spec)
         assert (answer["position"], answer["is_refused"], answer["values"]) == (4, False, {"Near": "false"})
+        assert answer["violates"] == "Near"
+    assert "it ends at relay.ndjson:4" in asked(tmp_path, text, "--at", "5", top="branching = true", spec=spec)[1]
+
+
+@pytest.mark.deep
+def test_text_outside_ascii_is_the_same_in_a_log_a_manifest_and_a_question(tmp_path: Path) -> None:
+    spec = """definitions = 'Mine == "é" \\in TraceNodes'"""
+    answer = asked(tmp_path, "é Write 1 1", "--eval", "Mine", "--eval", 'e.node = "é"', "--eval", "e.node", spec=spec)
+    assert list(answer["values"].values()) == ["true", "true", "é"]
 
 
 @pytest.mark.deep
@@ -96,6 +107,44 @@ def test_a_trace_module_can_be_asked() -> None:
     last = json.loads(CliRunner().invoke(app, [*words, str(folder / "good.ndjson")]).stdout)
     assert (refused["is_refused"], last["is_refused"]) == (True, False)
     assert refused["enabled"] != ["none"] and last["changes"]
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("config", "at", "expected"),
+    [
+        ("", [], (3, "", "3")),
+        ("INVARIANT Small", [], (2, "Small", "2")),
+        ("PROPERTY Low", [], (2, "Low", "2")),
+        ("PROPERTY Low", ["--at", "1"], (1, "", "1")),
+        ("", ["--at", "4"], None),
+        ("INVARIANT Small", ["--at", "3"], None),
+    ],
+)
+def test_the_answer_about_a_trace_module_agrees_with_its_verdict(
+    tmp_path: Path, config: str, at: list[str], expected: tuple[int, str, str] | None
+) -> None:
+    module = module_with(tmp_path, COUNTS + "\nSmall == x < 2  Low == [][x' < 2]_x", config)
+    (file := tmp_path / "log.ndjson").write_text("".join(json.dumps(each) + "\n" for each in values(1, 2, 3)))
+    result = CliRunner().invoke(
+        app, ["explain", "--json", "--trace-module", str(module), str(file), "--eval", "x", *at]
+    )
+    answer = json.loads(result.stdout) if result.exit_code == 0 else None
+    assert (answer and (answer["position"], answer["violates"], answer["values"]["x"])) == expected, result.output
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("body", "config"),
+    [
+        (COUNTS + "\nLow == [][\\A n \\in {2, 9} : x' < n]_x", "PROPERTY Low"),
+        (COUNTS + " /\\ \\A n \\in {2, 9} : x' < n", ""),
+    ],
+)
+def test_a_false_formula_about_the_next_state_has_its_witness(tmp_path: Path, body: str, config: str) -> None:
+    [event] = check(tmp_path, module_with(tmp_path, body, config), values(1, 2, 3)).refused_events
+    assert [each.split()[-1] for each in event.conjuncts[-1].differences][::2] == ["2", "2"]
+    assert event.conjuncts[-1].differences[0] == "for n = 2"
 
 
 @pytest.mark.deep

@@ -167,7 +167,7 @@ def test_a_refusal_shows_the_furthest_event_the_open_ones_and_the_bound(tmp_path
     text = "m Fetch 1 9, p Write 1 10, p Commit 1 11, p Commit 2 20, n Has 0 21, p Write 2 90"
     [refusal] = refusals_of(checked(tmp_path, text, FETCHES, order="uncertainty = 1"))
     assert (event_of(refusal).action, event_of(refusal).line) == ("Commit", 4)
-    assert "still open" in refusal.explanation and ":5 Has" in refusal.explanation
+    assert "may have come before it" in refusal.explanation and ":5 Has" in refusal.explanation
     assert "at most 2 unlogged steps before each event" in refusal.explanation
 
 
