@@ -20,7 +20,7 @@ from checker.schedule_coverage import ScheduleCoverage
 from checker.scope import Detail, Inputs, Scope
 from checker.untrusted import read_json, require_format
 
-SCHEMA: Final = 2
+SCHEMA: Final = 3
 """The format number of verdict.json, which `Verdict` defines."""
 VERDICT_FILE: Final = "verdict.json"
 Status = Literal["accepted", "refused", "unchecked"]

@@ -106,11 +106,16 @@ class Parser:
 
     def _export(self, texts: Mapping[str, str], root: str) -> Element:
         with tempfile.TemporaryDirectory(prefix="sany-") as scratch:
+            # XML has no form feed, with which `literals.as_ascii` marks a character, so a return stands in for it.
+            texts = {name: re.sub(r"\\f(?=[0-9a-f]+;)", r"\\r", text) for name, text in texts.items()}
             folder = write_modules(texts, Path(scratch))
             ended = self.run(folder, _EXPORTER, "-o", "-I", ".", f"{root}.tla")
             # Old releases may export a spec in spite of errors, and do not say where a syntax error is.
             if ended.returncode == 0 and "*** Errors" not in ended.stderr:
-                return ElementTree.fromstring(re.sub(r"(?s)<pre-comments>.*?</pre-comments>", "", ended.stdout))
+                tree = ElementTree.fromstring(re.sub(r"(?s)<pre-comments>.*?</pre-comments>", "", ended.stdout))
+                for string in tree.iter("StringValue"):
+                    string.text = re.sub(r"\r(?=[0-9a-f]+;)", "\f", string.text or "")
+                return tree
             output = self.run(folder, "tla2sany.SANY", f"{root}.tla").stdout
             if not re.search(r"\*\*\* ?(Errors|Abort|Parse Error)|Lexical error", output):
                 output = ended.stderr or f"it ended with exit code {ended.returncode}"
