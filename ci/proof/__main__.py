@@ -44,7 +44,7 @@ def prove(checker: ProofChecker, proofs: Proofs, modules: Sequence[str]) -> bool
     """Check and record some modules, print the verdict, and return whether all their steps are proved."""
     failed, total = [], 0
     for module in modules:
-        proofs.record(module, run := checker.prove(module))
+        proofs.record(module, checker.solver, run := checker.prove(module))
         if run:
             total += run.obligations
         else:

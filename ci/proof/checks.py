@@ -31,6 +31,7 @@ class ProofChecker:
     """
 
     def __init__(self, tlapm: Tlapm, proofs: Proofs, scratch: Path, timeout_s: float) -> None:
+        self.solver = tlapm.solver
         self._tlapm = tlapm
         self._proofs = proofs
         self._scratch = write_modules(proofs.texts, scratch)
@@ -43,7 +44,7 @@ class ProofChecker:
         failed = {each.line for each in self._tlapm.prove(canary, DEFAULT_TIMEOUT_S) if not each.is_proved}
         if len(failed) < len(FALSE_STATEMENTS):
             raise CannotCheck(f"tlapm {self._tlapm.version} proves a false statement; {WHERE_TO_GET}")
-        print(f"tlapm {self._tlapm.version} fails to prove the false statements, as it must", flush=True)
+        print(f"tlapm {self._tlapm.version} with {self.solver} fails to prove false statements, as it must", flush=True)
 
     def prove(self, module: str) -> ProofRun | None:
         """Check all proofs in one module, and return the record of that run, or None if a step is not proved."""
@@ -58,7 +59,9 @@ class ProofChecker:
             return None
         total, cpu_s = results[0].total, round(_cpu_s() - began_cpu_s)
         print(f"{module}: all {total} obligations are proved ({cpu_s} s of CPU)", flush=True)
-        return ProofRun(module, self._proofs.digest(module), total, cpu_s, self._tlapm.version, date.today())
+        return ProofRun(
+            module, self._proofs.digest(module), total, cpu_s, self._tlapm.version, self.solver, date.today()
+        )
 
     def is_broken_by(self, mutant: SpecMutant, lemma: Lemma) -> bool:
         """Return whether a lemma's proof fails with a mutant. Raises CannotCheck if it also fails without it."""

@@ -33,6 +33,7 @@ class ProofRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     obligations: int
     cpu_seconds: int
     tlapm: str
+    solver: str
     day: date
 
 
@@ -132,17 +133,17 @@ class Proofs:
                 return Lemma(name, module, (first, first + found[0].count("\n")))
         raise CannotCheck(f"{spec}/proof/breaks.toml names the lemma {name}, but no proof in that folder has it")
 
-    def recorded_runs(self) -> dict[str, ProofRun]:
-        """Return the rows of proof-runs.csv whose modules have not changed since, by the modules' names."""
+    def recorded_runs(self) -> dict[tuple[str, str], ProofRun]:
+        """Return the rows of proof-runs.csv whose modules have not changed since, by their module and solver."""
         path = self.specs / RECORD
         rows = list(csv.DictReader(path.read_text().splitlines())) if path.exists() else []
-        runs = msgspec.convert(rows, list[ProofRun], strict=False)
-        return {run.module: run for run in runs if run.module in self.files and run.digest == self.digest(run.module)}
+        runs = (each for each in msgspec.convert(rows, list[ProofRun], strict=False) if each.module in self.files)
+        return {(run.module, run.solver): run for run in runs if run.digest == self.digest(run.module)}
 
-    def record(self, module: str, run: ProofRun | None) -> None:
-        """Replace a module's row in proof-runs.csv, or delete it if `run` is None. Stale rows are deleted too."""
-        runs = {**self.recorded_runs(), module: run}
-        rows = sorted(msgspec.structs.astuple(each) for each in runs.values() if each)
+    def record(self, module: str, solver: str, run: ProofRun | None) -> None:
+        """Replace the row of a module and a solver, or delete it if `run` is None. Stale rows are deleted too."""
+        runs = {**self.recorded_runs(), (module, solver): run}
+        rows = [msgspec.structs.astuple(each) for _, each in sorted(runs.items()) if each]
         with (self.specs / RECORD).open("w", newline="") as file:
             csv.writer(file, lineterminator="\n").writerows([ProofRun.__struct_fields__, *rows])
 

@@ -32,10 +32,14 @@ class Obligation(NamedTuple):
 
 @dataclass(frozen=True)
 class Tlapm:
-    """An installed tlapm. `version` is a release number, or the hash of a commit for a pre-release."""
+    """An installed tlapm.
+
+    `version` is a release number, or the hash of a commit for a pre-release. `solver` names its SMT solver's release.
+    """
 
     executable: str
     version: str
+    solver: str
 
     def steps_without_proof(self, module: Path) -> list[int]:
         """Return the lines of the steps whose proof is missing or OMITTED.
@@ -82,14 +86,17 @@ class Tlapm:
 
 
 def locate() -> Tlapm:
-    """Return the tlapm on the PATH. Raises CannotCheck if there is none, or if it is a release before 1.6."""
+    """Return the tlapm on the PATH. Raises CannotCheck if there is none with a solver, or it is older than 1.6."""
     if (executable := shutil.which("tlapm")) is None:
         raise CannotCheck(f"there is no tlapm on the PATH; {WHERE_TO_GET}")
     version = _output([executable, "--version"], Path.cwd()).strip()
     release = re.match(r"v?(\d+)\.(\d+)", version)
     if release and (int(release[1]), int(release[2])) < (1, 6):
         raise CannotCheck(f"tlapm {version} can prove FALSE (tlapm issue 200); {WHERE_TO_GET}")
-    return Tlapm(str(Path(executable).absolute()), version)
+    solver = re.search(r'^SMT version == "(\w+) version ([\d.]+)', _output([executable, "--config"], Path.cwd()), re.M)
+    if solver is None:
+        raise CannotCheck(f"`tlapm --config` shows no version of an SMT solver; {WHERE_TO_GET}")
+    return Tlapm(str(Path(executable).absolute()), version, f"{solver[1]} {solver[2]}")
 
 
 def obligations(output: Iterable[str]) -> Iterator[Obligation]:

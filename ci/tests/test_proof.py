@@ -22,7 +22,7 @@ OURS: Final = Proofs(specs())
 
 @pytest.mark.gate
 def test_a_run_of_make_proof_is_recorded_for_the_present_text_of_each_proof() -> None:
-    stale = sorted(OURS.files.keys() - OURS.recorded_runs().keys())
+    stale = sorted(OURS.files.keys() - {module for module, _ in OURS.recorded_runs()})
     assert OURS.files and not stale, f'with TLAPS installed, run: make proof OPTIONS="{" ".join(stale)}"'
 
 
@@ -76,7 +76,7 @@ def messages(*statuses: str, count: int | None = None) -> str:
 def stand_in(folder: Path, output: str) -> tlapm.Tlapm:
     (script := folder / "tlapm").write_text(f"#!/bin/sh\necho '{output}'\n")
     script.chmod(0o755)
-    return tlapm.Tlapm(str(script), "1.6.0")
+    return tlapm.Tlapm(str(script), "1.6.0", "Z3 4.8.9")
 
 
 def checker_with(folder: Path, output: str, proof: str = "OBVIOUS") -> ProofChecker:
@@ -92,10 +92,12 @@ def checker_with(folder: Path, output: str, proof: str = "OBVIOUS") -> ProofChec
 def test_a_module_whose_obligations_are_all_proved_gets_a_record(tmp_path: Path) -> None:
     run = checker_with(tmp_path, messages("proved", "trivial")).prove("ToyProof")
     assert run is not None and run.obligations == 2
-    Proofs(tmp_path / "spec").record("ToyProof", run)
-    assert Proofs(tmp_path / "spec").recorded_runs() == {"ToyProof": run}
-    Proofs(tmp_path / "spec").record("ToyProof", None)
-    assert Proofs(tmp_path / "spec").recorded_runs() == {}
+    proofs = Proofs(tmp_path / "spec")
+    proofs.record("ToyProof", "Z3 4.8.9", run)
+    proofs.record("ToyProof", "Z3 4.8.12", None)
+    assert proofs.recorded_runs() == {("ToyProof", "Z3 4.8.9"): run}
+    proofs.record("ToyProof", "Z3 4.8.9", None)
+    assert proofs.recorded_runs() == {}
 
 
 @pytest.mark.parametrize(

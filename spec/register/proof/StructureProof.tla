@@ -157,7 +157,7 @@ LEMMA BackTakesFloor ==
   BY <1>2 DEF Structure, GroupOK, ReadsOK, ReportsBy, Reports
 <1>5. (\A s \in Q : \E m \in ReportsBy(s, q) : m \in S) /\ \A m \in S : \E s \in Node : m \in ReportsBy(s, q)
   BY <1>4 DEF ReportsOfOthers
-<1>6. S \in SUBSET AllReports BY <1>2, <1>5 DEF AllReports
+<1>6. S \in SUBSET AllReports BY <1>2, <1>5 DEF AllReports, ReportsBy
 <1>7. IsFiniteSet(S) /\ S # {} BY <1>3, <1>5, <1>6, FS_Subset DEF Structure, ReportsOK, AreEnough, IsBlocking
 <1>8. \A m \in S : m.promised \in Nat /\ m.generation \in Nat BY <1>2, <1>5 DEF Structure, ReportsOK
 <1>9. Most(ballots) \in Nat /\ \A m \in S : m.promised <= Most(ballots)
