@@ -160,4 +160,7 @@ def test_a_missing_or_unsound_tlapm_is_an_error_that_says_where_to_get_one(
 def test_later_versions_are_accepted(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     stand_in(tmp_path, version)
-    assert tlapm.locate().version == version
+    with pytest.raises(CannotCheck, match="no version of an SMT solver"):
+        tlapm.locate()
+    stand_in(tmp_path, f'{version}\nSMT version == "Z3 version 4.8.9 - 64 bit"')
+    assert (tlapm.locate().version.split()[0], tlapm.locate().solver) == (version, "Z3 4.8.9")
