@@ -1,6 +1,7 @@
 """The check of clients' histories: it accepts whatever a correct register does, and refuses whatever one cannot do."""
 
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -395,8 +396,9 @@ def test_a_generation_that_only_the_traces_show_needs_no_write_of_a_client() -> 
     assert check_operations([put("w1", 0, None)], evicted_and_imported) == []
 
 
-def test_unanswered_writes_may_outnumber_pythons_recursion_limit() -> None:
-    count = sys.getrecursionlimit()
+def test_unanswered_writes_may_outnumber_pythons_recursion_limit(request: pytest.FixtureRequest) -> None:
+    request.addfinalizer(partial(sys.setrecursionlimit, sys.getrecursionlimit()))
+    sys.setrecursionlimit(count := 1000)  # parsing a spec raises the limit, and the cost here is quadratic
     unanswered = [put(f"u{number}", number, None) for number in range(count)]
     (anomaly,) = check_operations([*unanswered, get("r", count, count + 5, count + 1, "u0")])
     assert anomaly.name == "written-once"
