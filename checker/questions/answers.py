@@ -85,7 +85,10 @@ def ask(subject: Subject, expressions: Sequence[str], watched: Sequence[str], ti
     """
     variables = () if expressions or watched else subject.variables
     position = subject.position
-    moments, error = subject.walk(*subject.window, variables or ["0"], timeout_s)
+    walked, (low, high) = list(variables or expressions or watched), subject.window
+    moments, error = subject.walk(low if variables or expressions else 1, high, walked or ["0"], timeout_s)
+    if error and not variables:  # an expression may have no value in a state that does not matter
+        walked, (moments, error) = [], subject.walk(low, high, ["0"], timeout_s)
     violation = subject.violation
     earlier = list(takewhile(lambda each: not each.has_taken(position), moments))
     after = next(iter(moments[len(earlier) :]), None)
@@ -113,14 +116,18 @@ def ask(subject: Subject, expressions: Sequence[str], watched: Sequence[str], ti
         answer.changes += _changes(subject, name, old, new)
     if variables:
         _add_enabled(answer, subject, before)
-    for expression in expressions:
+    for number, expression in enumerate(expressions):
         try:
-            [text] = _evaluated(subject, there, [expression], timeout_s)
+            text = there.texts[number] if walked else _evaluated(subject, there, [expression], timeout_s)[0]
         except CannotCheck as failure:
             raise CannotCheck(f"--eval {cut(expression, 80)!r}: {failure}") from None
         answer.values[expression] = _shown(subject, expression, text)
-    for expression in watched:
-        answer.last_changes[expression] = _last_change(subject, there, expression, timeout_s)
+    if watched and (expressions or not walked):
+        moments, error = subject.walk(1, there.cursor, watched, timeout_s)
+    for number, expression in enumerate(watched):
+        if (end := next((at for at, each in enumerate(moments) if each.level == there.level), None)) is None:
+            raise CannotCheck(f"--when: an expression must have a value in every state; use IF: {brief(error)}")
+        answer.last_changes[expression] = _last_change(subject, moments[: end + 1], expression, number)
     return answer
 
 
@@ -131,13 +138,11 @@ def _evaluated(subject: Subject, moment: Moment, expressions: Sequence[str], tim
     return same.texts
 
 
-def _last_change(subject: Subject, moment: Moment, expression: str, timeout_s: float | None) -> Change:
-    moments, error = subject.walk(1, moment.cursor, [expression], timeout_s)
-    if (end := next((at for at, each in enumerate(moments) if each.level == moment.level), None)) is None:
-        raise CannotCheck(f"{expression} must have a value in every state, so guard it with IF: {brief(error)}")
-    value = _shown(subject, expression, moments[end].texts[0])
-    for later, earlier in pairwise(reversed(moments[: end + 1])):
-        if changes := _changes(subject, expression, earlier.texts[0], later.texts[0]):
+def _last_change(subject: Subject, moments: Sequence[Moment], expression: str, number: int) -> Change:
+    """Return the last change of an expression, whose values are at the index `number` in the moments' texts."""
+    value = _shown(subject, expression, moments[-1].texts[number])
+    for later, earlier in pairwise(reversed(moments)):
+        if changes := _changes(subject, expression, earlier.texts[number], later.texts[number]):
             return Change(subject.describe(later.event_since(earlier)), value, changes)
     return Change("", value)
 
