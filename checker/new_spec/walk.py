@@ -13,6 +13,7 @@ from checker.replay import driver
 from checker.tla import tlc
 from checker.tla.libraries import write_modules
 from checker.tla.literals import as_json, model_constants, with_model_values
+from checker.tla.mismatch import brief
 from checker.tla.tla_value import parse
 
 WALKS: Final = tlc.Walks(count=10, length=25, seed=1)
@@ -58,7 +59,7 @@ def walk(tool: tlc.Tool, outline: Outline) -> tuple[list[Taken], list[str]]:
     if outcome.error is not None:
         # The simulator of TLC 2.15 loses the messages of errors; a short search may hit the same one.
         error = outcome.error if outcome.timed_out else _run(tool, outline, None).error or "a step has no value"
-        raise CannotCheck(f"TLC cannot run {outline.module}: {error}{guesses}")
+        raise CannotCheck(f"TLC cannot run {outline.module}: {brief(error)}{guesses}")
     walks: list[list[Taken]] = [[]]
     before: dict[str, Any] = {}
     for line in filter(_STATE.match, outcome.printed):
