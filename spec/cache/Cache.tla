@@ -17,6 +17,14 @@
 (* state.  Each earlier response has reached one of these replicas.  A     *)
 (* replica may therefore miss responses, or lose its entry, at any time.   *)
 (*                                                                         *)
+(* The answer must itself have reached a majority, as in an ABD register.  *)
+(* It has, if one exchange installed all those entries.  Otherwise they    *)
+(* may agree by coincidence, because a state can return: one replica has   *)
+(* yet to learn of an upload, and another has already learned of its       *)
+(* deletion.  The slow upload could then still gain a majority, and the    *)
+(* deleted object would come back.  So the reader first writes its answer  *)
+(* back, which voids the notes of slow exchanges.                          *)
+(*                                                                         *)
 (* A list takes these steps for all keys of a range at once, including     *)
 (* those that have no object.  It promises nothing about two keys          *)
 (* together, so one key is enough here.  The origin may serve all pages of *)
@@ -31,6 +39,9 @@
 (*                                                                         *)
 (*  - The origin and the clock.  Responses and times are parameters here.  *)
 (*    AnyCacheMC.tla supplies them, and states the promises.               *)
+(*  - How ids are chosen.  Entries and pages name requests that have       *)
+(*    ended, so no id may be used twice.  A trace has no End, and Begin    *)
+(*    therefore checks this in a replay.                                   *)
 (*  - How replicas are appointed.  The terms are in a linearizable         *)
 (*    register (Register.tla).                                             *)
 (*  - Messages.  A call may be executed at any later time, or never.       *)
@@ -84,10 +95,11 @@ Omitted == "?"
 NoResponse == [object |-> Unknown, headers |-> Unseen]
 IsList(response) == response.headers \in {Unseen, Omitted}
 
-(* An entry is a state, with the term and the time of its note.  `read'    *)
-(* has the time of the last response that was not a list, if any.  A node  *)
-(* has at most one entry.  `entries' is a set because a trace shows        *)
-(* neither evictions, nor which entry `onDisk' a power cut brings back.    *)
+(* An entry is a state, with the exchange that installed it, and the term  *)
+(* and the time of that exchange's note.  `read' has the time of the last  *)
+(* response that was not a list, if any.  A node has at most one entry.    *)
+(* `entries' is a set because a trace shows neither evictions, nor which   *)
+(* entry `onDisk' a power cut brings back.                                 *)
 Init ==
     /\ node = [n \in Node |-> [process |-> 1, generation |-> 0, entries |-> {}, onDisk |-> {}, pending |-> {}]]
     /\ ttl = 0 /\ servesStale = FALSE /\ waiting = <<>> /\ replicas = <<>> /\ request = <<>>
@@ -125,6 +137,13 @@ Route(r, t) ==
 
 Terms(r) == IF r \in DOMAIN request THEN request[r].terms ELSE {}
 
+(* The response of a request that was never sent comes from WriteBack.     *)
+IsWritingBack(r) == request[r].response # NoResponse /\ ~request[r].isSent
+
+(* The response has reached a majority of term t.  If the replicas' disks  *)
+(* fail, a later term does as well, because it begins with no entries.     *)
+IsPublished(x, t) == IsMajority(request[x].stored, t) \/ \E later \in Terms(x) : t < later
+
 -----------------------------------------------------------------------------
 Implies(known, state) == state.object = known.object /\ state.headers \in {known.headers, Unknown}
 
@@ -136,21 +155,48 @@ Reportable(n, t, state, horizon) ==
         /\ entry.at > horizon}
 
 MayReport(n, t, state, horizon) == Reportable(n, t, state, horizon) # {}
-WasRead(n, t, state, horizon) == \E entry \in Reportable(n, t, state, horizon) : \E at \in entry.read : at > horizon
 
+(* Reports that arrive during a write-back do not count.  They may be of a *)
+(* later version than the one that is written back.                        *)
 Read(r, n, t, state, now) ==
     /\ t \in Terms(r)
     /\ LET horizon == now - request[r].maxAge
+           new == {[node |-> n, term |-> t, state |-> state, installer |-> entry.installer,
+                    isFresh |-> entry.at > now - ttl, wasRead |-> \E at \in entry.read : at > horizon] :
+                       entry \in Reportable(n, t, state, horizon)}
        IN  /\ MayReport(n, t, state, horizon)
-           /\ request' = [request EXCEPT ![r].reports = @ \cup
-                  {[node |-> n, term |-> t, state |-> state, isFresh |-> MayReport(n, t, state, now - ttl),
-                    wasRead |-> WasRead(n, t, state, horizon)]}]
+           /\ IF IsWritingBack(r) THEN UNCHANGED request ELSE request' = [request EXCEPT ![r].reports = @ \cup new]
     /\ UNCHANGED <<settings, waiting, replicas, node>>
 
+Agreeing(reports, t, state) == {report \in reports : report.term = t /\ Implies(report.state, state)}
+AreMajority(reports, t) == IsMajority({report.node : report \in reports}, t)
+
+HaveOneInstaller(reports, t) ==
+    \E one \in reports : AreMajority({report \in reports : report.installer = one.installer}, t)
+
+(* The reader makes its answer the response of its own request, to Publish *)
+(* it.  That installs nothing, so it renews no entry, and it needs no      *)
+(* origin.  Headers that the answer lacks contradict nothing.              *)
+(*                                                                         *)
+(* A reader may always write back.  It must if it cannot tell that the     *)
+(* installers are the same, as for entries from a release that did not     *)
+(* record them.                                                            *)
+WriteBack(r, state) ==
+    /\ r \in DOMAIN request /\ ~request[r].isSent /\ request[r].response = NoResponse
+    /\ \E t \in Terms(r) : AreMajority(Agreeing(request[r].reports, t, state), t)
+    /\ request' = [request EXCEPT ![r].response =
+           [object |-> state.object, headers |-> IF state.headers = Unknown THEN Unseen ELSE state.headers]]
+    /\ UNCHANGED <<settings, waiting, replicas, node>>
+
+IsWrittenBack(r, t, state) == IsWritingBack(r) /\ Implies(request[r].response, state) /\ IsPublished(r, t)
+
+(* A write-back does not replace the reports.  They alone say whether the  *)
+(* answer is fresh, and whether it rests on lists.                         *)
 Agree(r, reports, state) ==
     \E t \in Terms(r) :
-        LET agreeing == {report \in reports : report.term = t /\ Implies(report.state, state)}
-        IN  IsMajority({report.node : report \in agreeing}, t)
+        LET agreeing == Agreeing(reports, t, state)
+        IN  \/ HaveOneInstaller(agreeing, t)
+            \/ AreMajority(agreeing, t) /\ IsWrittenBack(r, t, state)
 
 MayAnswer(r, state) == Agree(r, request[r].reports, state)
 
@@ -180,7 +226,7 @@ Note(x, n, t, now) ==
 
 (* The request leaves for the origin, which may execute it from now on.    *)
 Dispatch(x) ==
-    /\ x \in DOMAIN request /\ ~request[x].isSent
+    /\ x \in DOMAIN request /\ ~request[x].isSent /\ ~IsWritingBack(x)
     /\ request' = [request EXCEPT ![x].isSent = TRUE]
     /\ UNCHANGED <<settings, waiting, replicas, node>>
 
@@ -209,6 +255,7 @@ IsUnchanged(x, n) ==
 (* Otherwise a slow reader of that term could show the response, while the *)
 (* replicas of the next term still agree on an older one.                  *)
 MayInstall(x, n) ==
+    /\ ~IsWritingBack(x)
     /\ IsUnchanged(x, n)
     /\ request[x].notes[n].term \in Terms(x)
     /\ request[x].response.object \notin {Unknown, Unseen}
@@ -237,8 +284,11 @@ Agreed(entries, response) ==
          entry \in {each \in entries : response.object \in {each.state.object, Unseen}}}
 
 (* A list keeps what reads have shown of the same object, with their age.  *)
-Installed(entries, response, note) ==
-    LET new == [state |-> response, term |-> note.term, at |-> note.at, read |-> {note.at}]
+(* It becomes the installer all the same: it has voided the notes of slow  *)
+(* exchanges, as a write-back of the kept headers would.                   *)
+Installed(entries, x, note) ==
+    LET response == request[x].response
+        new == [state |-> response, installer |-> x, term |-> note.term, at |-> note.at, read |-> {note.at}]
         kept == {each \in Agreed(entries, response) : each.term = note.term}
     IN  CASE ~IsList(response) -> {new}
           [] kept = {} -> {[new EXCEPT !.state.headers = Unknown, !.read = {}]}
@@ -253,7 +303,7 @@ MustSync(x, n) == Agreed(node[n].onDisk, request[x].response) # node[n].onDisk
 Store(x, n, isSynced) ==
     /\ \E update \in node[n].pending :
            LET old == node[n].entries
-               new == CASE update.effect = "install" -> Installed(old, request[x].response, request[x].notes[n])
+               new == CASE update.effect = "install" -> Installed(old, x, request[x].notes[n])
                         [] update.effect = "reconcile" -> Agreed(old, request[x].response)
                         [] update.effect = "spare" -> old
            IN  /\ update.exchange = x
@@ -263,12 +313,10 @@ Store(x, n, isSynced) ==
     /\ request' = [request EXCEPT ![x].stored = @ \cup {n}]
     /\ UNCHANGED <<settings, waiting, replicas>>
 
-(* May a client learn what the origin has said?  If the replicas' disks    *)
-(* fail, a term that began after the response does as well as a majority.  *)
+(* May a client learn what the origin has said?                            *)
 MayShow(x) ==
-    /\ x \in DOMAIN request /\ request[x].response # NoResponse
-    /\ \/ \E t \in Terms(x) : IsMajority(request[x].stored, t)
-       \/ \E old, new \in Terms(x) : old < new
+    /\ x \in DOMAIN request /\ request[x].response # NoResponse /\ ~IsWritingBack(x)
+    /\ \E t \in Terms(x) : IsPublished(x, t)
 
 Show(x) == MayShow(x) /\ UNCHANGED vars
 
@@ -329,7 +377,7 @@ Next ==
            \/ \E n \in Node, t \in TermNumber, now \in Time : Note(r, n, t, now)
            \/ \E state \in State, isList, mayBeStale \in BOOLEAN : Answer(r, state, isList, mayBeStale)
            \/ \E first \in DOMAIN request : Continue(r, first)
-           \/ \E state \in State : Ask(r, state)
+           \/ \E state \in State : Ask(r, state) \/ WriteBack(r, state)
            \/ \E n \in Node, installs \in BOOLEAN : Publish(r, n, installs)
            \/ \E n \in Node, isSynced \in BOOLEAN : Store(r, n, isSynced)
            \/ \E n \in Node : Spare(r, n)
