@@ -124,7 +124,7 @@ def _step(table: IndexTable, letter: str, keys: list[str], objects: set[str], fo
     match letter:
         case "f":
             for folder in (key.removesuffix("/") + "/" for key in keys):
-                table.add_folder(folder, _NOTE)
+                table.add_folder(folder, _NOTE, installer=1)
                 folders[folder] = False
         case "s":
             table.suspect(keys)
@@ -139,7 +139,7 @@ def _step(table: IndexTable, letter: str, keys: list[str], objects: set[str], fo
         case _:
             raise InvalidArgument("there is no such step")
     for fact in facts:
-        table.install([fact], _NOTE, "list" if letter == "l" else "other")
+        table.install([fact], _NOTE, "list" if letter == "l" else "other", installer=1)
         if fact.description == ABSENT:
             objects -= {key for key in objects if key in fact}
             for folder in [each for each in folders if each in fact or each in around]:

@@ -1,6 +1,6 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
-    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/14, its Hello and a proof
+    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/15, its Hello and a proof
     responder -> 101, its own Hello and a proof over both
     dialler  -> an empty record, sealed with the session's key; only now does the responder trust it
 

@@ -15,6 +15,11 @@ few nodes are the replicas of the index, and a miss, a list and a write all take
 
 Only then does the client get its response. A later request uses the index only where a majority of the replicas agree.
 
+Replicas may agree by coincidence, because a key can return to an earlier state: one replica has missed the creation of
+an object, and another already has its deletion. Each entry therefore names its *installer*, the exchange that installed
+it. Unless a majority names the same installer, the reader first *writes back* its answer, as in an ABD register: it
+publishes the answer without notes. That raises the generations, so the slow creation can no longer reach a majority.
+
 A later page of a list is published under the notes of its first page, because the origin may serve both from one
 snapshot. A list shows neither headers nor whether an object may still be read, so an entry has a second age for reads,
 which no list renews.
@@ -25,6 +30,7 @@ for the keys that have changed or are being written, as if the call had been los
 
 import math
 from bisect import bisect_left, bisect_right
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from email.utils import format_datetime
@@ -38,11 +44,13 @@ import xxhash
 from msgspec.structs import replace
 
 from impl.base.summary import RESTORE, attributes_in
-from impl.protocol.key_ranges import KeyRange, below, is_within, next_key, only, union
+from impl.protocol.key_ranges import KeyRange, below, is_covered, is_within, next_key, only, union
 
 PARTITIONS: Final = 256
 UNKNOWN_AGE_S: Final = 2.0**31
 """The age of an entry from the future, after a clock was set back. RFC 9111, section 1.2.2, uses it for infinity."""
+NO_INSTALLER: Final = 0
+"""The installer of an entry that was merged from others, or stored before release 1.7.0. It matches no installer."""
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -169,25 +177,28 @@ class Entry(Fact, frozen=True):
     """A fact in a replica's index, with the note that the replica took before the origin was asked.
 
     `read` is the note of the last response about the first key that was not a list, or None if there was none.
+    `installer` identifies the exchange that installed the entry (`installer_of`). Reconciling does not change it.
     """
 
     description: Description
     note: Note
     suspicion: Suspicion = Suspicion.NONE
     read: Note | None = None
+    installer: int = NO_INSTALLER
 
     def within(self, start: str, stop: str) -> "Entry":
         """Return the entry for a part of this range."""
         if start == self.start:
             return replace(self, stop=stop)
-        return Entry(start, stop, ABSENT, self.note, self.suspicion)
+        return Entry(start, stop, ABSENT, self.note, self.suspicion, None, self.installer)
 
 
-Source = Literal["object", "list", "denial", "other"]
+Source = Literal["object", "list", "denial", "index", "other"]
 """The kind of an origin's response.
 
 An "object" is the response about one key, which the checker compares with the origin's log. A "denial" is an
-AccessDenied for one key, whose fact has no description.
+AccessDenied for one key, whose fact has no description. The source "index" marks a write-back, which repeats what the
+replicas have reported.
 """
 
 
@@ -286,14 +297,18 @@ class Page(msgspec.Struct, frozen=True):
     age_s: float = 0.0
     """The age of the oldest entry from which the page was made."""
 
+    def keys(self, query: PageQuery) -> KeyRange:
+        """Return the keys that this response to a query covers."""
+        keys = query.keys
+        return keys if self.next_after is None else KeyRange(keys.start, query.keys_of(self.next_after).stop)
+
     def observation(self, query: PageQuery) -> Observation:
         """Return what this response to a query shows about each key that it covers."""
         facts, start = [], query.keys.start
         for name in sorted((*self.objects, *self.folders)):
             facts.append(Fact(start, name, self.objects.get(start, ABSENT)))
             start = name if name in self.objects else below(name).stop
-        stop = query.keys.stop if self.next_after is None else query.keys_of(self.next_after).stop
-        facts.append(Fact(start, stop, self.objects.get(start, ABSENT)))
+        facts.append(Fact(start, self.keys(query).stop, self.objects.get(start, ABSENT)))
         return Observation([fact for fact in facts if fact.start < fact.stop], "list", self.folders)
 
     def presences(self) -> Observation:
@@ -317,11 +332,28 @@ class Scan(msgspec.Struct, array_like=True):
         gaps: The ranges about which the replica reports nothing, in order. They include its folders, and everything
             beyond the end of the scan.
         age_s: The age of the oldest entry that was used.
+        installed: For each installer, the ranges in which its entries were used, in order.
+        folder_installers: For each folder, the installer of its witness.
     """
 
     names: dict[str, Description | str] = {}
     gaps: list[KeyRange] = []
     age_s: float = 0.0
+    installed: dict[int, list[KeyRange]] = {}
+    folder_installers: dict[str, int] = {}
+
+
+def installer_of(node: str, number: int, notes: Mapping[str, Note]) -> int:
+    """Return the id under which an exchange installs entries, from its coordinator, its number there, and its notes.
+
+    The numbers begin again after a restart. The notes differ then, because they have each replica's process and time.
+    """
+    return xxhash.xxh3_64_intdigest(msgspec.msgpack.encode((node, number, notes)))
+
+
+def shared_installer(installers: Sequence[int], majority: int) -> int:
+    """Return the installer that a majority of the replicas names, or NO_INSTALLER."""
+    return next((each for each in installers if installers.count(each) >= majority), NO_INSTALLER)
 
 
 def cut(facts: Iterable[Fact], changed: Iterable[KeyRange]) -> Iterator[tuple[Fact, bool]]:
@@ -334,7 +366,7 @@ def cut(facts: Iterable[Fact], changed: Iterable[KeyRange]) -> Iterator[tuple[Fa
             yield Fact(start, stop, fact.at(start)), passed % 2 == 0 and fact.description is not None
 
 
-def installed(fact: Fact, note: Note, old: Entry | None, source: Source) -> Entry:
+def installed(fact: Fact, note: Note, old: Entry | None, source: Source, installer: int) -> Entry:
     """Return the entry for a fact that is newer than `old`, the entry of its first key (Installed in Cache.tla)."""
     seen, suspicion, is_list = fact.description, Suspicion.NONE, source == "list"
     assert seen is not None
@@ -350,7 +382,7 @@ def installed(fact: Fact, note: Note, old: Entry | None, source: Source) -> Entr
                 suspicion = Suspicion.HEADERS  # A restore from an archive changes neither the ETag nor the time.
         elif seen.is_partial:
             seen = replace(seen, labels=old.description.labels)
-    return Entry(fact.start, fact.stop, seen, note, suspicion, read)
+    return Entry(fact.start, fact.stop, seen, note, suspicion, read, installer)
 
 
 def agreed(old: Entry, seen: Description | None, source: Source) -> Entry | None:
@@ -361,6 +393,8 @@ def agreed(old: Entry, seen: Description | None, source: Source) -> Entry | None
     if seen is None or seen.content != known.content:
         return None if old.is_one_key else old.within(next_key(old.start), old.stop)
     if seen.etag is None or (is_list and seen.identity == known.identity):
+        return old
+    if source == "index" and seen.headers is None:  # Such an answer vouches only for the bytes.
         return old
     return replace(old, description=common(known, replace(seen, headers=known.headers) if is_list else seen))
 
@@ -429,6 +463,40 @@ def agreed_page(query: PageQuery, scans: Sequence[Scan], majority: int) -> Page 
             page.objects[name] = found
         last = name
     return page
+
+
+def write_back_of_key(key: str, state: Description) -> Observation:
+    """Return the write-back of an answer about one key (WriteBack in Cache.tla). Presumed headers are left out."""
+    return Observation([Fact(key, next_key(key), replace(state, headers=None) if state.presumed else state)], "index")
+
+
+def write_back_of_page(query: PageQuery, page: Page, scans: Sequence[Scan], majority: int) -> Observation | None:
+    """Return the part of an agreed page for which no majority names the same installer, or None if there is none."""
+    folders = [
+        folder
+        for folder in page.folders
+        if not shared_installer([scan.folder_installers.get(folder, NO_INSTALLER) for scan in scans], majority)
+    ]
+    exempt = union((*_installed_together(scans, majority), *map(below, page.folders)))
+    if is_covered(page.keys(query), exempt):
+        facts = []
+    else:
+        facts = [fact for fact, is_outside in cut(page.observation(query).facts, exempt) if is_outside]
+    return Observation(facts, "index", folders) if facts or folders else None
+
+
+def _installed_together(scans: Sequence[Scan], majority: int) -> Iterator[KeyRange]:
+    """Yield the ranges in which a majority of the scans name the same installer."""
+    borders = defaultdict[int, list[tuple[str, int]]](list)
+    for scan in scans:
+        for installer, ranges in scan.installed.items():
+            borders[installer] += (border for keys in ranges for border in ((keys.start, 1), (keys.stop, -1)))
+    borders.pop(NO_INSTALLER, None)
+    for own in borders.values():
+        count = 0
+        for (start, step), (stop, _) in pairwise(sorted(own)):
+            if (count := count + step) >= majority and start < stop:
+                yield KeyRange(start, stop)
 
 
 def _majority_at(name: str, scans: Sequence[Scan], majority: int) -> Description | str | None:

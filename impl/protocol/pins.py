@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from impl.protocol.cache import Description, Entry, presumed_by
+from impl.protocol.cache import NO_INSTALLER, Description, Entry, presumed_by
 from impl.protocol.key_ranges import KeyRange, below, next_key, only, union
 
 
@@ -72,7 +72,8 @@ def agreement(keys: KeyRange, replicas: Sequence[Sequence[Entry]], majority: int
 def merged(entry: Entry, following: Entry) -> Entry | None:
     """Return one entry that says the same as an entry and the absence that follows it, or None if there is none.
 
-    The result is as old and as suspect as the worse of the two, so no reader trusts a key more than before.
+    The result is as old and as suspect as the worse of the two, so no reader trusts a key more than before. For the
+    same reason, it has an installer only if both have the same one.
     """
     if following.description.etag is not None or (entry.stop, entry.note.term) != (
         following.start,
@@ -82,7 +83,9 @@ def merged(entry: Entry, following: Entry) -> Entry | None:
     older = min(entry.note, following.note, key=lambda note: note.wall_ms)
     if entry.note.process == following.note.process:
         older = replace(older, monotonic_s=min(entry.note.monotonic_s, following.note.monotonic_s))
-    return replace(entry, stop=following.stop, note=older, suspicion=max(entry.suspicion, following.suspicion))
+    suspicion = max(entry.suspicion, following.suspicion)
+    installer = entry.installer if entry.installer == following.installer else NO_INSTALLER
+    return replace(entry, stop=following.stop, note=older, suspicion=suspicion, installer=installer)
 
 
 def states_at(entries: Sequence[Entry], keys: Sequence[str]) -> Iterator[Description | None]:

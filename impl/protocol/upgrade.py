@@ -29,7 +29,7 @@ class Formats(NamedTuple):
 
 
 VERSIONS: Final[Mapping[int, Formats]] = {
-    7: Formats("1.6.0", "amberio-rpc/14", 21, 9),
+    8: Formats("1.7.0", "amberio-rpc/15", 22, 10),
 }
 """The formats of each cluster version that this release supports.
 

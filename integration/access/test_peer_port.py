@@ -50,7 +50,7 @@ def test_a_crowd_at_the_clients_port_does_not_keep_a_restarted_node_out(nodes: N
 
 
 def test_the_clients_port_serves_nothing_that_is_for_nodes(nodes: Nodes) -> None:
-    upgrade = {"Connection": "Upgrade", "Upgrade": "amberio-rpc/14"}
+    upgrade = {"Connection": "Upgrade", "Upgrade": "amberio-rpc/15"}
     for target in ("/internal/v1/rpc", "/internal/v1/cluster?node=n2", "/internal/v1/drain"):
         reply = nodes.ask("n1", "GET", target, headers=upgrade)
         assert reply.status == 404 and "x-amberio-challenge" not in reply.headers, reply

@@ -37,7 +37,7 @@ def stored_format(engine: str, directory: Path, set_to: int = 0) -> int:
 
 
 @pytest.mark.parametrize(
-    ("engine", "number"), [*(("sqlite", n) for n in range(15, 21)), *(("files", n) for n in range(3, 9))]
+    ("engine", "number"), [*(("sqlite", n) for n in range(15, 22)), *(("files", n) for n in range(3, 10))]
 )
 def test_a_disk_of_an_earlier_cluster_version_is_raised_without_a_backup_unless_migration_is_disabled(
     engine: str, number: int, tmp_path: Path

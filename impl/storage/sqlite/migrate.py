@@ -86,6 +86,7 @@ STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
     19: _lock_out,  # cluster version 5
     20: _lock_out,  # cluster version 6
     21: _lock_out,  # cluster version 7
+    22: _lock_out,  # cluster version 8
 }
 """The migration to each format from the previous one, by format number. The first starts from an empty file.
 

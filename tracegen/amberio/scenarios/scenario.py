@@ -24,7 +24,7 @@ from tracegen.core.scenario import Scenario
 from tracegen.faults.registry import needs_of
 from tracegen.runner.scenario_file import parse_scenario, read_toml, scenario_path
 
-CLUSTER_VERSION: Final = 7
+CLUSTER_VERSION: Final = 8
 """The cluster version of this release. It is repeated here, because mutants are applied before `impl` is imported."""
 SCENARIOS: Final = package_directory("tracegen.amberio.scenarios") / "written"
 KINDS: Final = ("none", "s3", "directory")

@@ -4,7 +4,7 @@ from typing import Literal
 
 import msgspec
 
-from impl.protocol.cache import Description
+from impl.protocol.cache import NO_INSTALLER, Description
 
 
 class Key(msgspec.Struct, frozen=True, array_like=True):
@@ -69,6 +69,7 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
         body: The whole body of a small object if it is readily available, and otherwise None.
         age_s: The age of the entry that was used.
         is_only_listed: Whether only lists have shown this state. Reads accept that only in an outage.
+        installer: The exchange that installed the entry, at a replica or at a majority of them, or NO_INSTALLER.
     """
 
     description: Description
@@ -76,6 +77,7 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
     age_s: float = 0.0
     status: CacheStatus = "hit"
     is_only_listed: bool = False
+    installer: int = NO_INSTALLER
 
 
 class BaseCall(msgspec.Struct, frozen=True, tag=True, array_like=True):

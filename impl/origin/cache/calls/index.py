@@ -3,7 +3,7 @@
 import msgspec
 
 from impl.origin.cache.calls.common import BaseCall, Key
-from impl.protocol.cache import Freshness, Note, Observation, PageQuery
+from impl.protocol.cache import NO_INSTALLER, Freshness, Note, Observation, PageQuery
 from impl.protocol.key_ranges import KeyRange
 
 
@@ -63,10 +63,10 @@ class AbandonWrite(BaseCall, frozen=True):
 
 
 class Publish(BaseCall, frozen=True):
-    """A call that gives a replica of the index a response of the origin. The response is `Published`.
+    """A call that gives a replica of the index a response of the origin, or a write-back. The response is `Published`.
 
     `note` is the note that this replica took before the origin was asked, or None if it did not answer in time.
-    `is_background` is true if no client sees the response.
+    `is_background` is true if no client sees the response. `installer` is stored in the entries that are installed.
     """
 
     origin_id: str
@@ -74,6 +74,7 @@ class Publish(BaseCall, frozen=True):
     observation: Observation
     request: str
     is_background: bool = False
+    installer: int = NO_INSTALLER
 
 
 class Suspect(BaseCall, frozen=True):

@@ -42,8 +42,11 @@ from impl.protocol.cache import Entry
 from impl.protocol.key_ranges import KeyRange, below, only
 from impl.protocol.pins import keys_of, merged
 
-FORMAT: Final = 3
-"""The file's `user_version`. The schema and the constructor also convert the formats 0 to 2."""
+FORMAT: Final = 4
+"""The file's `user_version`. The schema and the constructor also convert the formats 0 to 2.
+
+The entries of the formats 0 to 3 have no installer, and need no conversion.
+"""
 FILE_PAGE_BYTES: Final = 8192
 LOG_BYTES: Final = 8 * 1024 * 1024
 """The size at which SQLite's write-ahead log is checkpointed. A single transaction may exceed it."""

@@ -11,6 +11,7 @@ impl/protocol/cache.py explains the protocol, and `replica.py` has the other sid
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
+from itertools import count
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -19,11 +20,12 @@ from impl.base.environment import Random
 from impl.base.errors import NotReady
 from impl.origin.cache.calls.common import Found, Key
 from impl.origin.cache.calls.index import AbandonWrite, Publish, Published, ReadEntry, ReadPage, Suspect, TakeNote
-from impl.origin.cache.calls.transport import CacheCall, CacheCalls
+from impl.origin.cache.calls.transport import CacheCalls
 from impl.origin.cache.index.repairs import Repairs
 from impl.origin.cache.index.terms import Terms
 from impl.origin.cache.index.trace import UNKNOWN, IndexTrace, age_ms, responses, states
 from impl.protocol.cache import (
+    NO_INSTALLER,
     Description,
     Freshness,
     ListStart,
@@ -35,8 +37,12 @@ from impl.protocol.cache import (
     Suspicion,
     Term,
     agreed_page,
+    installer_of,
     partition_of,
     presumed_by,
+    shared_installer,
+    write_back_of_key,
+    write_back_of_page,
 )
 from impl.protocol.key_ranges import END, KeyRange, only, union
 
@@ -52,7 +58,8 @@ Purpose = Literal["read", "write", "background"]
 class Exchange(NamedTuple):
     """A request that is about to be sent to an origin, with each replica's note by its node id.
 
-    `id` identifies the exchange in traces. Pass it to `in_exchange` while asking the origin.
+    `id` identifies the exchange in traces. Pass it to `in_exchange` while asking the origin. `installer`
+    identifies it in entries, also if tracing is off.
     """
 
     id: str
@@ -60,6 +67,7 @@ class Exchange(NamedTuple):
     notes: Mapping[str, Note]
     may_install: bool = True
     is_background: bool = False
+    installer: int = NO_INSTALLER
 
     def distrusted(self) -> "Exchange":
         """Return this exchange for a response that may be outdated or incomplete.
@@ -85,6 +93,7 @@ class Index:
         self._terms = terms
         self._calls = calls
         self._trace = trace
+        self._numbers = count()
         self.repairs = Repairs(calls, random)
 
     async def term(self) -> Term:
@@ -107,7 +116,11 @@ class Index:
             freshness = Freshness(freshness.max_age_s, freshness.suspicion, needs_read=True)
         decide = partial(_agreed_state, term.majority, freshness, with_headers)
         call = ReadEntry(key, term.number, freshness, with_body, request)
-        found = await self._read(term, partition_of(key.origin_id, key.key), call, Found | None, decide)
+
+        def doubt(found: Found, _: object) -> Observation | None:
+            return None if found.installer else write_back_of_key(key.key, found.description)
+
+        found = await self._read(term, partition_of(key.origin_id, key.key), call, Found | None, decide, doubt)
         if found and self._trace.is_on:
             parts = states(Observation.of_keys({key.key: found.description}).facts)
             fields = {"request": request, "is_list": not with_headers, "may_be_stale": freshness.may_be_stale}
@@ -122,7 +135,9 @@ class Index:
         request, term = await self._begin(origin_id, [query.keys], freshness.max_age_s)
         freshness = replace(freshness, suspicion=max(freshness.suspicion, Suspicion.HEADERS))
         call, partition = ReadPage(origin_id, query, term.number, freshness, request), partition_of(origin_id, "")
-        page = await self._read(term, partition, call, Scan, lambda scans: agreed_page(query, scans, term.majority))
+        decide = partial(agreed_page, query, majority=term.majority)
+        doubt = partial(write_back_of_page, query, majority=term.majority)
+        page = await self._read(term, partition, call, Scan, decide, doubt)
         if page and self._trace.is_on:
             parts = states(page.observation(query).facts, UNKNOWN)
             self._trace.emit_parts(
@@ -144,7 +159,8 @@ class Index:
         if len(notes) < term.majority:
             raise NotReady(_NO_MAJORITY)
         self._trace.emit("Dispatch", origin_id, keys, request=request)
-        return Exchange(request, origin_id, notes, is_background=purpose == "background")
+        installer = installer_of(self._calls.node_id, next(self._numbers), notes)
+        return Exchange(request, origin_id, notes, is_background=purpose == "background", installer=installer)
 
     async def abandon_write(self, exchange: Exchange, keys: Sequence[str]) -> None:
         """End the exchange of a write that has no response to publish. Replicas that fail are ignored."""
@@ -167,14 +183,14 @@ class Index:
         Returns the single keys and folders that have become unknown, up to 1,000 for each replica. The caller may
         hand them to `repairs`.
         """
-        request, origin_id, notes, may_install, is_background = exchange
+        request, origin_id, notes, may_install, is_background, installer = exchange
         keys = union(seen.facts)
         self._trace.emit_parts("Ask", origin_id, responses(seen), request=request, source=seen.source)
         term = self._routed(request, origin_id, keys, await self._terms.current())
         if is_new_term := any(note.term != term.number for note in notes.values()):
             notes = {}  # A slow reader of the old term must not find the response (spec: MayInstall).
         calls = {
-            node: Publish(origin_id, notes.get(node) if may_install else None, seen, request, is_background)
+            node: Publish(origin_id, notes.get(node) if may_install else None, seen, request, is_background, installer)
             for node in term.replicas
         }
         results: dict[str, Published] = {}
@@ -244,22 +260,48 @@ class Index:
         return term
 
     async def _read(
-        self, term: Term, partition: int, call: CacheCall, response_type: Any, decide: Callable[[list[Any]], T | None]
+        self,
+        term: Term,
+        partition: int,
+        call: ReadEntry | ReadPage,
+        response_type: Any,
+        decide: Callable[[list[Any]], T | None],
+        doubt: Callable[[T, list[Any]], Observation | None],
     ) -> T | None:
         """Ask a majority, and the other replicas if necessary, until `decide` makes a result of their responses.
 
         This node comes first, and then the one that has the partition's pages.
+
+        `doubt` returns the part of a result that must be written back. The other replicas are asked before that,
+        because one of them often names the same installer, and a write-back overtakes concurrent exchanges.
         """
         if term.replicas == (self._calls.node_id,):
             return decide([await self._calls.ask(self._calls.node_id, call, response_type)])
         nodes = (self._calls.node_id, *self._calls.by_preference(partition), *term.replicas)
         calls, received = {node: call for node in nodes if node in term.replicas}, []
+        result, doubted = None, None
         async with aclosing(self._calls.responses(calls, response_type, term.majority, is_hedged=True)) as arriving:
             async for _, response in arriving:
                 received.append(response)
-                if len(received) >= term.majority and (result := decide(received)):
-                    return result
-        return None
+                if len(received) >= term.majority and (decided := decide(received)):
+                    result, doubted = decided, doubt(decided, received)
+                    if doubted is None:
+                        return result
+        origin_id = call.key.origin_id if isinstance(call, ReadEntry) else call.origin_id
+        return result if doubted and await self._write_back(call.request, origin_id, term, doubted) else None
+
+    async def _write_back(self, request: str, origin_id: str, term: Term, answer: Observation) -> bool:
+        """Publish an answer without notes, and return whether a majority has stored it (spec: WriteBack).
+
+        A write-back installs nothing, so it starts no repairs.
+        """
+        self._trace.emit_parts("WriteBack", origin_id, states(answer.facts), request=request)
+        calls, stored = dict.fromkeys(term.replicas, Publish(origin_id, None, answer, request)), 0
+        async with aclosing(self._calls.responses(calls, Published)) as arriving:
+            async for _, result in arriving:
+                if (stored := stored + result.is_stored) >= term.majority:
+                    return True
+        return False
 
 
 def _agreed_state(
@@ -273,16 +315,17 @@ def _agreed_state(
     for report in reports:
         agreeing = [each for each in reports if each is report or each.description.implies(report.description)]
         if len(agreeing) >= majority and not report.description.presumed:
-            return _found(report.description, agreeing)
+            return _found(report.description, agreeing, majority)
     presumed = presumed_by([each.description for each in reports], majority)
     if presumed and freshness.may_be_stale and (presumed.is_complete or not with_headers):
-        return _found(presumed, [each for each in reports if each.description.content == presumed.content])
+        return _found(presumed, [each for each in reports if each.description.content == presumed.content], majority)
     return None
 
 
-def _found(state: Description, agreeing: Sequence[Found]) -> Found:
+def _found(state: Description, agreeing: Sequence[Found], majority: int) -> Found:
     body, age_s, is_only_listed = None, 0.0, True
     for each in agreeing:
         body, age_s = body or each.body or None, max(age_s, each.age_s)
         is_only_listed &= each.is_only_listed
-    return Found(state, body, age_s, "hit", is_only_listed)
+    installer = shared_installer([each.installer for each in agreeing], majority)
+    return Found(state, body, age_s, "hit", is_only_listed, installer)

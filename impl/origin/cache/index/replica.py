@@ -23,7 +23,7 @@ from impl.origin.cache.disk.store import CacheStore
 from impl.origin.cache.index.generations import Generations
 from impl.origin.cache.index.table import IndexTable, Scanner
 from impl.origin.cache.index.trace import UNKNOWN, IndexTrace, Part, states, time_ms
-from impl.protocol.cache import Entry, Fact, Note, Scan, cut
+from impl.protocol.cache import Entry, Fact, Note, Observation, Scan, cut
 from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_covered, is_within, next_key, only, union
 
 ENTRY_MEMORY_BYTES: Final = 4096
@@ -192,7 +192,8 @@ class IndexReplica:
         if self._trace.is_on:
             fields = {"request": call.request, "term": call.term, "at_ms": time_ms(now)}
             self._trace.emit_parts("Read", call.key.origin_id, states([own]), **fields)
-        return Found(own.description, age_s=call.freshness.age_s(own, now), is_only_listed=own.read is None)
+        age_s = call.freshness.age_s(own, now)
+        return Found(own.description, age_s=age_s, is_only_listed=own.read is None, installer=own.installer)
 
     @cached_property
     def _process(self) -> str:
@@ -227,7 +228,8 @@ class IndexReplica:
             note = None
         changed = self._changed_since(note, call) if note else [below("")]
         suspected = self._generations.since(note, origin_id, "suspicion") if note else []
-        self._end_writes(origin_id, () if call.is_background else (key.start for key in seen.facts if key.is_one_key))
+        may_be_write = not call.is_background and seen.source != "index"
+        self._end_writes(origin_id, (key.start for key in seen.facts if key.is_one_key) if may_be_write else ())
         if call.is_background:
             changed = union((*changed, *(only(key) for origin, key in self._writes if origin == origin_id)))
         pieces = list(cut(seen.facts, changed))
@@ -243,10 +245,13 @@ class IndexReplica:
 
         def store(file: CacheFile) -> list[KeyRange]:
             table = IndexTable(file, origin_id)
+            if seen.source == "index":
+                _write_back(table, seen)
+                return []
             spared = self._spare(table, call.request, origin_id, seen.facts) if seen.may_hide else []
             lacking, stored = list(spared), _without(pieces, spared)
             if note:
-                table.install([fact for fact, installs in stored if installs], note, seen.source)
+                table.install([fact for fact, installs in stored if installs], note, seen.source, call.installer)
             for fact in (fact for fact, installs in stored if not installs):
                 lacking += map(only, table.reconcile(fact, seen.source))
             if seen.is_exclusive:
@@ -259,7 +264,7 @@ class IndexReplica:
                     table.discard(folder)
                     lacking.append(folder)
                 if note and not first_overlap(folder, changed):
-                    table.add_folder(folder.start, note)
+                    table.add_folder(folder.start, note, call.installer)
             covered = union((*ranges, *map(below, seen.folders)))
             table.suspect([each.start for each in suspected if is_within(each.start, covered)])
             return lacking[:LACKING_MAX]
@@ -280,6 +285,17 @@ class IndexReplica:
         folders, facts = self._generations.since(note, call.origin_id, "folder"), call.observation.facts
         denied = (each for each in folders if is_covered(each, facts))
         return union((*self._generations.since(note, call.origin_id, "fact"), *denied))
+
+
+def _write_back(table: IndexTable, answer: Observation) -> None:
+    """Remove what contradicts a reader's answer. A replica that already has the answer writes nothing."""
+    news = [fact for fact in answer.facts if not table.confirms(fact, answer.source)]
+    for fact in news:
+        table.reconcile(fact, answer.source)
+    table.forget_folders(news)
+    for folder in map(below, answer.folders):
+        if table.has_only_absences(folder) and not any(table.folders_in(folder)):
+            table.discard(folder)
 
 
 def _without(pieces: Sequence[tuple[Fact, bool]], spared: Sequence[KeyRange]) -> Sequence[tuple[Fact, bool]]:

@@ -4,6 +4,7 @@ A list with a delimiter shows that a folder has an object, but not which. That i
 which is deleted whenever any key in the folder is found to be absent, because that key may have been the last one.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice, pairwise
 from os.path import commonprefix
@@ -28,7 +29,7 @@ from impl.protocol.cache import (
     installed,
     may_be_hidden,
 )
-from impl.protocol.key_ranges import KeyRange, below, next_key, only, union
+from impl.protocol.key_ranges import KeyRange, below, is_covered, next_key, only, union
 
 UNUSABLE_MAX: Final = 256
 """The number of expired entries and of gaps at which a scan gives up."""
@@ -70,18 +71,23 @@ class IndexTable:
         """Return whether some of these keys are known, and none of them is known to have an object."""
         return any(self.overlapping(keys)) and all(entry.description.etag is None for entry in self.overlapping(keys))
 
+    def confirms(self, fact: Fact, source: Source) -> bool:
+        """Return whether all keys of a fact are known, and the fact contradicts none of their entries."""
+        known = list(self.overlapping(fact))
+        return is_covered(fact, union(known)) and all(agreed(old, fact.at(old.start), source) == old for old in known)
+
     def omitted_from(self, facts: Sequence[Fact]) -> list[str]:
         """Return the keys that a list's facts call absent, although their objects have been read or written."""
         stated = {fact.start: fact.description for fact in facts}
         known = (entry for keys in union(facts) for entry in self._starting_in(keys))
         return [entry.start for entry in known if may_be_hidden(entry, stated.get(entry.start, ABSENT))]
 
-    def install(self, facts: Sequence[Fact], note: Note, source: Source) -> None:
+    def install(self, facts: Sequence[Fact], note: Note, source: Source, installer: int) -> None:
         """Replace all that is known about some disjoint ranges with newer facts.
 
         Adjacent facts, such as those of a page, share their queries.
         """
-        new = {fact.start: installed(fact, note, None, source) for fact in facts}
+        new = {fact.start: installed(fact, note, None, source, installer) for fact in facts}
         by_start = {fact.start: fact for fact in facts}
         outside: list[Entry] = []
         for keys in union(facts):
@@ -92,7 +98,7 @@ class IndexTable:
                 ends = (whole.start, old.start), (old.stop, whole.stop)
                 outside += (whole.within(start, stop) for start, stop in ends if start < stop)
                 if fact := by_start.get(old.start):
-                    new[old.start] = installed(fact, note, old, source)
+                    new[old.start] = installed(fact, note, old, source, installer)
                 if not fact or old.stop > fact.stop or not new[old.start].description.implies(old.description):
                     self._delete(old)
         self._put(*outside, *new.values())
@@ -126,9 +132,9 @@ class IndexTable:
                 if below(folder.start).stop <= keys.stop:
                     self._delete(folder, FOLDER)
 
-    def add_folder(self, folder: str, note: Note) -> None:
+    def add_folder(self, folder: str, note: Note, installer: int) -> None:
         """Record that a folder has an object."""
-        self._put(Entry(folder, next_key(folder), ABSENT, note), kind=FOLDER)
+        self._put(Entry(folder, next_key(folder), ABSENT, note, installer=installer), kind=FOLDER)
 
     def suspect(self, keys: Sequence[str]) -> None:
         """Mark some keys, and the folders that contain them, for revalidation."""
@@ -221,6 +227,7 @@ class Scanner:
                 searched, witness = folder, self._witness(folder)
             if witness:
                 self._report(folder, witness.start, witness)
+                scan.folder_installers[folder] = witness.installer
                 scan.gaps.append(below(folder))
                 at, entry = below(folder).stop, None
                 entries = self._accepted(self._table.overlapping(KeyRange(at, stop)))
@@ -236,6 +243,10 @@ class Scanner:
                 self._used.append(entry)
                 at, entry = entry.stop, None
         scan.gaps = union([*scan.gaps, KeyRange(at, stop)] if at < stop else scan.gaps)
+        by_installer = defaultdict[int, list[Entry]](list)
+        for entry in self._used:
+            by_installer[entry.installer].append(entry)
+        scan.installed = {installer: union(own) for installer, own in by_installer.items()}
         return scan, self._used
 
     def _report(self, name: str, witness: str | None, entry: Entry) -> None:

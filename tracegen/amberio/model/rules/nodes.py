@@ -25,7 +25,7 @@ RESPONSES: Final[Mapping[str, object]] = {
     "WatchCluster": Satisfying("server-sent events", lambda body: body.startswith(b'data: {"cluster_id"')),
     **dict.fromkeys(("GetNode", "DrainNode", "RestartNode"), _REPORT),
     **dict.fromkeys(("GetExposure", "SaveCheckpoint"), Including({"summary": PRESENT})),
-    "FinalizeUpgrade": {"before": 7, "version": 7},
+    "FinalizeUpgrade": {"before": 8, "version": 8},
     "VerifyRecovery": Including({"problems": ANY}),
     "HealNode": Including({"is_running": True}),
     "ExamineNode": {"is_running": True, "findings": []},

@@ -39,7 +39,8 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     verdict = verify(run.root, ONE_JVM)
     assert verdict.status == "accepted", verdict
     actions = manifests.read(spec_file("spec/cache/manifest.toml")).kinds
-    assert [each for each in verdict.replay.never_taken if each.split()[0] in actions] == ["Spare"], "it hides no keys"
+    lacking = {each for each in verdict.replay.never_taken if each.split()[0] in actions}
+    assert lacking <= {"Continue", "Spare", "WriteBack"}, "the next two tests take these"
     assert "Invalidate" in verdict.replay.never_taken
 
 
@@ -48,6 +49,13 @@ def test_lists_of_a_store_with_snapshots_and_hidden_keys_are_as_the_spec_allows(
     verdict = verify(simulated(Case(1, scenario="shared-origin-lists-snapshots"), tmp_path).root, ONE_JVM)
     assert verdict.status == "accepted", verdict
     assert {"Continue", "Spare"}.isdisjoint(verdict.replay.never_taken)
+
+
+@pytest.mark.deep
+def test_the_write_backs_after_the_return_of_a_replica_are_as_the_spec_allows(tmp_path: Path) -> None:
+    verdict = verify(simulated(Case(1, scenario="shared-replica-returns"), tmp_path).root, ONE_JVM)
+    assert verdict.status == "accepted", verdict
+    assert "WriteBack" not in verdict.replay.never_taken
 
 
 @pytest.mark.deep
@@ -69,7 +77,8 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
     [
         ("publish-always-installs", "Publish"),
         ("publish-needs-no-majority", "Show"),
-        ("read-needs-no-majority", "Answer"),
+        ("read-needs-no-majority", "WriteBack"),
+        ("agreement-needs-no-write-back", "Answer"),
         ("entry-outlives-its-ttl", "Read"),
         ("hit-uses-the-outage-limit", "Answer"),
         ("stale-called-a-hit", "Receive"),
