@@ -29,6 +29,7 @@ all == <<vars, current, history>>
 
 Replaced == <<"a", "b">>
 Relabelled == <<"a", "a">>
+Returned == <<"a", "b", "a">>
 
 Min(S) == CHOOSE x \in S : \A y \in S : x <= y
 Described(v) == [object |-> Versions[v], headers |-> ToString(v)]
@@ -41,8 +42,8 @@ TimeOf(v) == Min({v, Max(Time)})
 Environment == current < Len(Versions) /\ current' = current + 1 /\ UNCHANGED <<vars, history>>
 
 Ongoing == DOMAIN request \cap DOMAIN request'
-Responded == {x \in DOMAIN request : request[x].response # NoResponse}
 Sent == {x \in DOMAIN request : request[x].isSent}
+Responded == {x \in Sent : request[x].response # NoResponse}
 
 (* The versions since its request was sent that a new response describes.  *)
 Sources(x) ==
@@ -107,6 +108,20 @@ LateClients ==
     /\ begun # {} => ttl = 1 /\ replicas = <<Node>>
     /\ DOMAIN waiting # {} => current > 1
 
+(* This keeps the larger models small.  None of them needs a write-back,   *)
+(* because all entries that agree in a majority have one installer.        *)
+NoWriteBacks == \A r \in DOMAIN request : ~IsWritingBack(r)
+
+(* Each response is published once at a replica, which syncs it at once.   *)
+(* Readers ask two replicas, and only the first reader writes back.  The   *)
+(* slow exchange outlasts them.                                            *)
+Orderly ==
+    /\ 1 \in DOMAIN request
+    /\ Cardinality({n \in Node : node[n].pending # {}}) <= 1
+    /\ \A n \in Node : /\ node[n].onDisk = node[n].entries
+                       /\ \A update \in node[n].pending : n \notin request[update.exchange].stored
+    /\ \A r \in DOMAIN request : Cardinality(request[r].reports) <= 2 /\ (IsWritingBack(r) => r = Min(Readers))
+
 IdsAreConsecutive == DOMAIN request' \ DOMAIN request \subseteq {Cardinality(begun) + 1}
 
 StartsAt(version) ==
@@ -117,8 +132,8 @@ ColdSpec == Init /\ StartsAt(1) /\ [][AnyNext]_all
 
 (* A node that has stored the first version in term t.                     *)
 Warm(t) ==
-    LET entry == [state |-> IF Described(1) \in State THEN Described(1) ELSE Listed(1), term |-> t,
-                  at |-> 1, read |-> {1}]
+    LET entry == [state |-> IF Described(1) \in State THEN Described(1) ELSE Listed(1), installer |-> 0,
+                  term |-> t, at |-> 1, read |-> {1}]
     IN  [process |-> 1, generation |-> 1, entries |-> {entry}, onDisk |-> {entry}, pending |-> {}]
 
 (* All nodes have the first version, which the origin has replaced.        *)
@@ -135,6 +150,23 @@ MovedSpec ==
     /\ request = [r \in 1..2 |-> [oldest |-> 1, terms |-> {1}, maxAge |-> 1, reports |-> {}, first |-> r,
                                   notes |-> <<>>, isSent |-> FALSE, response |-> NoResponse, stored |-> {}]]
     /\ StartsAt(2) /\ [][AnyNext]_all
+
+(* All nodes had the first version.  Exchange 1 has stored the second at   *)
+(* n1 and n2, and has shown it, but is slow to reach n3.  Exchange 2 has   *)
+(* stored the third only at n2, which thus agrees with n3 by coincidence.  *)
+Coincidence ==
+    LET note == [term |-> 1, process |-> 1, generation |-> 1, at |-> 1]
+        Holding(v) == LET entry == [state |-> Listed(v), installer |-> v - 1, term |-> 1, at |-> 1, read |-> {1}]
+                      IN  [Warm(1) EXCEPT !.generation = v, !.entries = {entry}, !.onDisk = {entry}]
+    IN  /\ ttl = 1 /\ servesStale = FALSE /\ waiting = <<>>
+        /\ replicas = <<Node>> /\ node = [n1 |-> Holding(2), n2 |-> Holding(3), n3 |-> Holding(1)]
+        /\ request = <<[oldest |-> 1, terms |-> {1}, maxAge |-> 1, reports |-> {}, first |-> 1,
+                        notes |-> [n \in Node |-> note], isSent |-> TRUE, response |-> Listed(2),
+                        stored |-> {"n1", "n2"}]>>
+        /\ current = 3 /\ begun = {1, 2} /\ sent = <<2>> /\ asked = <<2>> /\ called = <<>>
+        /\ shown = [listed |-> 2, described |-> 1] /\ required = <<>>
+
+ReturnedSpec == Coincidence /\ [][AnyNext]_all
 
 -----------------------------------------------------------------------------
 (* Each answer is a version that the origin has had, and is at least as    *)
@@ -168,7 +200,7 @@ StaleOnlyByConsent ==
 
 THEOREM NoClientGetsAStaleObjectUnawares == ColdSpec => []StaleOnlyByConsent
 THEOREM NoStepsLeadToAnUnmarkedStaleAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []FreshUnlessMarked
-THEOREM NoStepsLeadToAnOlderAnswer == ColdSpec \/ WarmSpec \/ MovedSpec => []NeverOlder
+THEOREM NoStepsLeadToAnOlderAnswer == ColdSpec \/ WarmSpec \/ MovedSpec \/ ReturnedSpec => []NeverOlder
 THEOREM NoStepsLeadToAnExpiredReport == ColdSpec \/ WarmSpec \/ MovedSpec => []WithinHorizon
 THEOREM NoPowerCutBringsBackAnotherObject == ColdSpec \/ WarmSpec \/ MovedSpec => []OneObjectOnDisk
 =============================================================================

@@ -49,8 +49,13 @@ Hits == {r \in DOMAIN client : client[r].kind = "hit"}
 Exchanges == DOMAIN client \ Hits
 ReplicasOf(r) == UNION {replicas[t] : t \in Terms(r)}
 
+(* An id that nothing names any more is as good as a new one.              *)
+Named ==
+    LET naming == UNION ({node[n].onDisk : n \in Node} \cup {request[r].reports : r \in DOMAIN request})
+    IN  DOMAIN request \cup {each.installer : each \in naming}
+
 Start(kind) ==
-    LET r == Min((1..ConcurrentMax) \ DOMAIN client) IN
+    LET r == Min((1..RequestsMax) \ Named) IN
     /\ spent.requests < RequestsMax /\ Cardinality(DOMAIN client) < ConcurrentMax
     /\ Begin(r, IF ServesStale THEN Forever ELSE Ttl)
     /\ client' = client @@ (r :> ([kind |-> kind, isAnswered |-> FALSE] @@
@@ -60,8 +65,17 @@ Start(kind) ==
     /\ UNCHANGED <<origin, now, shown>>
 
 AtReplica(r) ==
+    /\ ~IsWritingBack(r)
     /\ \E t \in Terms(r), n \in ReplicasOf(r) \ {report.node : report \in request[r].reports} :
            \E entry \in node[n].entries : Read(r, n, t, entry.state, now)
+    /\ UNCHANGED ghosts
+
+(* A reader writes back only what it cannot answer at once.                *)
+WriteBackOrDeliver(r) ==
+    /\ ~client[r].isAnswered
+    /\ \/ \E report \in request[r].reports : WriteBack(r, report.state)
+       \/ \E report \in request[r].reports : WriteBack(r, [report.state EXCEPT !.headers = Unknown])
+       \/ \E n \in ReplicasOf(r) \ request[r].stored : Publish(r, n, FALSE)
     /\ UNCHANGED ghosts
 
 NoteOrDispatch(x) ==
@@ -125,7 +139,8 @@ Forget(r) ==
 Urgent ==
     \/ /\ \/ IF ttl # Ttl THEN SetTtl(Ttl, ServesStale) ELSE Reassign(1, CHOOSE nodes \in ReplicaSets : TRUE)
           \/ \E r \in DOMAIN request, t \in DOMAIN replicas : Terms(r) = {} /\ Route(r, t)
-          \/ \E x \in Exchanges : NoteOrDispatch(x) \/ \E n \in Node : Store(x, n, MustSync(x, n))
+          \/ \E x \in Exchanges : NoteOrDispatch(x)
+          \/ \E r \in DOMAIN request, n \in Node : Store(r, n, MustSync(r, n))
        /\ UNCHANGED ghosts
     \/ \E r \in DOMAIN client : Respond(r)
     \/ \E x \in Exchanges : ReplicasOf(x) \subseteq request[x].stored /\ Forget(x)
@@ -133,7 +148,7 @@ Urgent ==
 (* Nothing observes the last request, so it is a hit.                      *)
 Unhurried ==
     \/ \E kind \in IF spent.requests = RequestsMax - 1 THEN {"hit"} ELSE Kinds : Start(kind)
-    \/ \E r \in Hits : AtReplica(r)
+    \/ \E r \in Hits : AtReplica(r) \/ WriteBackOrDeliver(r)
     \/ \E x \in Exchanges : AtOrigin(x) \/ Deliver(x)
     \/ \E r \in DOMAIN client : spent.requests < RequestsMax /\ Forget(r)
     \/ \E event \in Events : Event(event)
