@@ -48,6 +48,15 @@ def test_the_proof_of_the_register_knows_apply_only_through_its_assumption() -> 
     assert f"THEOREM PlainChangesCountGenerations =={assumed}\nBY" in OURS.texts["ApplyProof"]
 
 
+def test_the_proof_of_contents_knows_apply_only_through_its_assumptions() -> None:
+    code = OURS.texts["ContentsProof"] + OURS.texts["LinearProof"]
+    expanded = set(re.findall(r"\w+", " ".join(re.findall(r"\bDEFS?\s+(\S+(?:(?<=,)\s+\S+)*)", code))))
+    assert {"Read", "Complete"} <= expanded and expanded.isdisjoint({"Apply", "Extended", "Change"})
+    assert "ApplyKeepsContents" not in OURS.assumptions("ChangesProof")
+    assumed = OURS.texts["ContentsProof"].partition("ASSUME ApplyKeepsContents ==")[2].partition("\n\n")[0]
+    assert f"THEOREM PlainChangesKeepContents =={assumed}\n<1>" in OURS.texts["ChangesProof"]
+
+
 def test_the_manual_names_every_assumption() -> None:
     manual = (specs().parent / "docs/internals/proof.md").read_text()
     assert {name for each in OURS.files for name in OURS.assumptions(each) if f"`{name}`" not in manual} == set()
