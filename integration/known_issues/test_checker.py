@@ -1,9 +1,11 @@
 """The right behaviour for the checker's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
 
+import re
 from pathlib import Path
 
 import pytest
 
+from checker.resources import specs
 from checker.verify import Options, verify
 from integration.traces.forgeries import CLUSTER
 from integration.traces.healing_traces import LOST, HealingBuilder
@@ -13,6 +15,13 @@ from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
 from tracegen.amberio.cluster.scripting import expect
 
 pytestmark = pytest.mark.gate
+
+
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A TLC from November 2026 or later cannot read the server's specs"
+)
+def test_no_spec_relies_on_the_precedence_of_subset_over_difference() -> None:
+    assert [file.name for file in specs().rglob("*.tla") if re.search(r"SUBSET [\w.]+ \\ ", file.read_text())] == []
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="Continuous verification can raise a false alarm")
