@@ -51,7 +51,7 @@ def gaps(*words: object) -> set[str]:
     return {line.split('"')[1] for line in done.stdout.splitlines() if line.startswith("gap: ")}
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_generated_manifest_is_audited_through_errors_and_violated_invariants(tmp_path: Path) -> None:
     """Only an invariant checks `count`, and only an error of TLC checks `index`."""
     prepared = [{"event": "Prepare", **dict.fromkeys(("n", "count", "small", "index", "time"), n)} for n in (1, 2, 3)]

@@ -73,7 +73,7 @@ def test_the_first_run_is_accepted(tmp_path: Path) -> None:
     assert list(verdict["replay"]["coverage"]) == ["Raise", "Send", "Receive", "Toss"]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_common_idioms_are_understood_and_properties_carried_over(tmp_path: Path) -> None:
     for name, text in IDIOMS.items():
         (tmp_path / name).write_text(text)
@@ -82,7 +82,7 @@ def test_common_idioms_are_understood_and_properties_carried_over(tmp_path: Path
     assert "Init, Next, Grows" in result.stdout and "not checked: Ends" in result.stdout
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_an_invariant_that_the_spec_can_violate_is_kept_and_the_first_run_avoids_that(tmp_path: Path) -> None:
     (tmp_path / "Countdown.tla").write_text(COUNTDOWN.replace("====", "NotOver == seq > 0\n===="))
     (tmp_path / "Countdown.cfg").write_text("SPECIFICATION Spec INVARIANT NotOver CONSTANT unused = unused")

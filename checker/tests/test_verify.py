@@ -312,7 +312,7 @@ def test_since_replays_only_recently_used_keys_but_from_their_beginning(lock: Lo
     assert (verdict.status, verdict.replay.traces, verdict.events) == ("accepted", 1, 3 * 20 + 1)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_runs_verdict_is_replaced_only_by_a_worse_one_unless_its_replay_failed(lock: LockRun) -> None:
     def after_verifying(earlier: Check) -> tuple[str, str]:
         write_reports(Verdict(checks=[earlier]), lock.write())
@@ -329,7 +329,7 @@ def test_a_runs_verdict_is_replaced_only_by_a_worse_one_unless_its_replay_failed
     assert after_verifying(Check("history"))[0] == "refused"
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_further_spec_is_replayed_even_if_the_run_has_no_event_for_its_canary(lock: LockRun) -> None:
     lock.manifest.write_text('also = ["bell.toml"]\n' + lock.manifest.read_text())
     lock.manifest.with_name("Bell.tla").write_text("---- MODULE Bell ----\nVARIABLE x\nInit == x = 0\n====")

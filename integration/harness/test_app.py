@@ -34,7 +34,7 @@ def search(description: Path, runs: Path, **arguments: Any) -> Verdict:
     return asyncio.run(check_application(description, runs=runs, **{"minutes": UNLIMITED_MINUTES, **arguments}))
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_finding_is_shrunk_and_its_command_replays_it_at_another_store(tmp_path: Path, moto: Moto) -> None:
     [anomaly] = search(TOY, tmp_path, options={"bug": "no-condition"}, faults=["hold"], jobs=1).anomalies
     assert anomaly.finding is not None
@@ -45,7 +45,7 @@ def test_a_finding_is_shrunk_and_its_command_replays_it_at_another_store(tmp_pat
     assert not [each for each in moto.client.list_buckets()["Buckets"] if each["Name"].startswith("amberio-app")]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_an_application_is_not_blamed_for_a_store_that_ignores_conditions(tmp_path: Path, moto: Moto) -> None:
     def ignore_condition(request: dict[str, Any]) -> None:
         request.pop("HTTP_IF_MATCH", None)

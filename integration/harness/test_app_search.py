@@ -55,7 +55,7 @@ def test_a_correct_application_passes_the_whole_first_pass(tmp_path: Path) -> No
     assert all(each["failed_calls"] for each in records if "lasting-500" in each["schedule"] and each["covered"])
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_schedule_starts_from_the_real_result_of_the_set_up_over_https_with_versions(tmp_path: Path) -> None:
     replay = "write; applied-reset at writer:DeleteObject:value:1"
     verdict = search(APPLICATIONS / "fussy.py", tmp_path, replay=replay)

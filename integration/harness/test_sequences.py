@@ -33,6 +33,7 @@ def test_a_seed_gives_the_same_steps_and_responses_again() -> None:
     assert first == second
 
 
+@pytest.mark.deep
 def test_a_failure_shrinks_to_a_test_that_fails_only_with_the_bug() -> None:
     mutants = ["range-off-by-one"]
     shrunk = call_with(mutants, shrink, call_with(mutants, run_sequence, Setup(1, 1, ("native", "tags"))))

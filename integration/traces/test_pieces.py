@@ -163,6 +163,7 @@ def busy_path(folder: Path, writes: int) -> Path:
     return write(folder, [(trace.path, trace.behaviour())])
 
 
+@pytest.mark.deep
 def test_the_checkpoint_of_a_busy_path_does_not_grow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(piece, "KEPT_MAX", piece.KEPT_MIN)
     pieces = list(pieces_of(busy_path(tmp_path / "run", 100), 3, seed=1))

@@ -199,7 +199,7 @@ def test_tlc_needs_its_liveness_algorithm_for_a_property_that_was_not_rewritten(
     assert not temporal.is_safety(tla_source.parse(tlc.locate().parser, TEXTS, "Tally"), "Avoids")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_every_report_lists_what_nothing_constrains(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("checker.replay.unconstrained.BUDGET_S", 600.0)
     event = 'action = ["Add(e.m.step, e.passed)", "e.same = e.same", "<<TRUE>>[e.index]"]\n'

@@ -120,6 +120,7 @@ def test_the_files_of_a_run_share_no_buffer_with_each_other_or_with_an_earlier_r
     assert (exit_code, distinct, inherited) == (0, 100, 0)
 
 
+@pytest.mark.deep
 def test_a_jvm_that_is_late_or_killed_is_replaced(tool: tlc.Tool, tmp_path: Path) -> None:
     assert run(tool, tmp_path, ENDLESS, 0.3).timed_out
     assert run(tool, tmp_path, COUNTER).distinct == 6

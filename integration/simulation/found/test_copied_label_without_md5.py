@@ -1,8 +1,10 @@
+import pytest
 from tracegen.amberio.model.steps import Content, Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
 
+@pytest.mark.deep
 def test_another_writer_does_not_forge_an_object_that_looks_like_a_corrupt_copy() -> None:
     theirs = {"Body": Content(2, 500), "label_of": "b", "with_digests": True}
     origin = {"url": "s3://sites/a/", "mode": "write_through", "sse": "aws:kms"}

@@ -1,8 +1,10 @@
+import pytest
 from tracegen.amberio.model.steps import Content, Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
 
+@pytest.mark.deep
 def test_a_recovered_site_replaces_another_writers_object_once_it_is_read_again() -> None:
     replay(
         Setup(seed=95, nodes=1, features=("exclusive_origins", "foreign_writers", "site_loss")),

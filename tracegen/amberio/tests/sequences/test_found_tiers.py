@@ -136,6 +136,7 @@ def test_a_recovered_version_that_was_shipped_in_parts_is_verified_after_it_is_r
     )
 
 
+@pytest.mark.deep
 def test_a_transfer_does_not_overflow_the_queue_of_a_null_version() -> None:
     """This seed draws a `path_queue_max` of 1. The shipment of every other version begins with the null version."""
     replay(

@@ -49,6 +49,7 @@ def test_the_next_owner_of_a_name_gets_nothing_of_an_abandoned_bucket(is_version
     follow(script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_versioned", [False, True])
 @pytest.mark.parametrize("how", ["abandon", "fetch"])
 def test_stale_copies_in_the_origin_are_kept_but_not_shown(is_versioned: bool, how: str) -> None:
@@ -174,6 +175,7 @@ def test_an_object_is_left_to_its_origin_although_it_once_had_many_versions() ->
     follow(script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("meanwhile", ["nothing", "write", "abandon"])
 @pytest.mark.parametrize("changes", [1, 2, 3])
 def test_a_crash_while_stale_copies_are_deleted_leaves_no_delete_marker(changes: int, meanwhile: str) -> None:

@@ -44,7 +44,7 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     assert "Invalidate" in verdict.replay.never_taken
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_lists_of_a_store_with_snapshots_and_hidden_keys_are_as_the_spec_allows(tmp_path: Path) -> None:
     verdict = verify(simulated(Case(1, scenario="shared-origin-lists-snapshots"), tmp_path).root, ONE_JVM)
     assert verdict.status == "accepted", verdict
