@@ -125,9 +125,9 @@ def ask(subject: Subject, expressions: Sequence[str], watched: Sequence[str], ti
     if watched and (expressions or not walked):
         moments, error = subject.walk(1, there.cursor, watched, timeout_s)
     for number, expression in enumerate(watched):
-        if (end := next((at for at, each in enumerate(moments) if each.level == there.level), None)) is None:
+        if (last := next((at for at, each in enumerate(moments) if each.level == there.level), None)) is None:
             raise CannotCheck(f"--when: an expression must have a value in every state; use IF: {brief(error)}")
-        answer.last_changes[expression] = _last_change(subject, moments[: end + 1], expression, number)
+        answer.last_changes[expression] = _last_change(subject, moments[: last + 1], expression, number)
     return answer
 
 
