@@ -106,7 +106,9 @@ def test_a_gate_model_takes_the_replayed_next_with_only_history_and_the_listed_a
 
 @pytest.mark.parametrize("name", WITH_STATE)
 def test_each_replay_checks_an_invariant(name: str) -> None:
-    assert tlc_config.names(driver_of(manifests.read(SPECS / name)).config, "INVARIANT")
+    driver = driver_of(manifests.read(SPECS / name))
+    in_search = [each for each in driver.promises if driver.is_search and each.rule == "invariant"]
+    assert tlc_config.names(driver.config, "INVARIANT") or in_search
 
 
 @pytest.mark.parametrize("name", MANIFESTS)
