@@ -80,6 +80,7 @@ def test_a_cluster_verifies_and_deletes_its_traces_through_a_kill_of_the_verifie
         assert nodes.total("verification_restarts_total") == 0
 
 
+@pytest.mark.deep
 def test_a_planted_bug_raises_the_alert_until_its_evidence_is_removed(tmp_path: Path) -> None:
     rules = (rule for group in yaml.safe_load(ALERTS.read_bytes())["groups"] for rule in group["rules"])
     expression = next(rule["expr"] for rule in rules if rule["alert"] == "AmberioTraceRefused")
