@@ -228,7 +228,7 @@ Drop(n) ==
 Majority(replicas) == Side(replicas, Cardinality(replicas) \div 2 + 1)
 
 Next ==
-    \/ \E nodes \in SUBSET Node \ {{}} :
+    \/ \E nodes \in (SUBSET Node) \ {{}} :
            \/ \E b \in Ballot : Accept(nodes, b)
            \/ \E b \in Ballot, e \in 1..Now :
                   Promise(nodes, b, e) \/ Read(nodes, b, e) \/ Copy(nodes, b, e)

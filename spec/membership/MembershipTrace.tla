@@ -152,8 +152,6 @@ OwnStep(e) ==
        \/ Kind(e) = K_Drop /\ ReplayDrop(e)
        \/ Kind(e) = K_Gather /\ ReplayGatherInEpoch(e)
     /\ cursor' = cursor + 1
-    /\ gatherings' = GatheringsAfter(e)
-    /\ floorsOwed' = FloorsOwedAfter(e)
     /\ UNCHANGED <<granted, trace, pending>>
 
 -----------------------------------------------------------------------------
@@ -197,12 +195,12 @@ MembershipNext ==
     /\ isReady' = (~isReady /\ NeedsRegroup(Event))
     /\ IF isReady'
        THEN /\ Regroup(GroupFor(Event))
-            /\ UNCHANGED <<tieringVars, granted, trace, cursor, pending, gatherings, floorsOwed>>
+            /\ UNCHANGED <<tieringVars, granted, trace, cursor, pending>>
        ELSE IF Kind(Event) \in {K_Enter, K_FenceMove, K_CountFences, K_Receive, K_Copy, K_Drop, K_Gather}
             THEN OwnStep(Event)
        ELSE PathStep(Event)
 
-allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, gatherings, floorsOwed, isReady>>
+allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, isReady>>
 MembershipSpec == MembershipInit /\ [][MembershipNext]_allVars
 
 MembershipView == <<trace, cursor, isReady>>

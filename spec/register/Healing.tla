@@ -31,18 +31,25 @@ SlotFloor == Nat
 (* Nothing is there, but there were this many generations. *)
 Vacant(generation) == [NoHead EXCEPT !.generation = generation]
 
-(* The replica reported to the read that it holds what was accepted *)
-(* at b, or that it holds nothing and accepts nothing older.        *)
-HoldsNothingElse(s, q, b) ==
-    \E report \in reads[q][s] :
-        report.accepted = b \/ (report.accepted = None /\ report.promised >= b)
+(* The reports of replica s to a read which show that it holds what was accepted at b, or that *)
+(* it holds nothing and accepts nothing older.  The latter must have been made after b was     *)
+(* proposed: an earlier promise may be known to this replica alone, and be lost with its disk. *)
+(* So a node begins a new read for each tombstone.                                             *)
+Clearances(s, q, b) ==
+    { report \in reads[q][s] : report.accepted = b \/ (report.accepted = None /\ report.passed >= b) }
 
-(* Forget a head without versions, once every replica has reported to a read that it    *)
-(* holds the same head, or that it holds nothing and has promised to accept nothing     *)
-(* older.  Every replica must have reported, because one that did not may hold what was *)
-(* deleted; and the ballots must be equal, because two heads may share a generation.    *)
-(* The read must have begun after b was proposed, and a Floor must follow: see `Rules`  *)
-(* in proof/RegisterHistory.tla.                                                        *)
+(* If a request arrived twice, the collector may have seen only the lowest answer. *)
+ClearedAt(s, q, b) ==
+    LET ballots == { report.promised : report \in Clearances(s, q, b) }
+    IN  CHOOSE low \in ballots : \A other \in ballots : low <= other
+
+(* Forget a head without versions, once every replica has cleared that.  Every replica must have *)
+(* reported, because one that did not may hold what was deleted; and the ballots must be equal,  *)
+(* because two heads may share a generation.                                                     *)
+(*                                                                                               *)
+(* The replica takes over the highest promise that was reported.  A coordinator may still hold   *)
+(* an earlier reply of another replica, with an older head.  If this one answered the same       *)
+(* ballot with nothing, that older head would be found again.                                    *)
 Collect(r, q, b, counted) ==
     /\ MayVote(r)
     /\ b # None
@@ -51,10 +58,11 @@ Collect(r, q, b, counted) ==
     /\ counted = group.replicas
     /\ q \in DOMAIN reads
     /\ counted \subseteq DOMAIN reads[q]
-    /\ \A s \in counted : HoldsNothingElse(s, q, b)
+    /\ \A s \in counted : Clearances(s, q, b) # {}
+    /\ promised' = [promised EXCEPT ![r] = Most({promised[r]} \cup { ClearedAt(s, q, b) : s \in counted })]
     /\ accepted' = [accepted EXCEPT ![r] = None]
     /\ head' = [head EXCEPT ![r] = Vacant(head[r].generation)]
-    /\ UNCHANGED <<group, promised, used, proposed, reply, reads, disk>>
+    /\ UNCHANGED <<group, used, proposed, reply, reads, disk>>
 
 (* Where nothing is held, the slot's floor applies, which has risen with what was         *)
 (* forgotten of other paths.  It is always safe to promise more, and to skip generations. *)
@@ -80,7 +88,8 @@ Floor(r, b, generation) ==
 (* recover.                                                     *)
 Lose(n) ==
     /\ disk' = [disk EXCEPT ![n] =
-           [@ EXCEPT !.generation = @ + 1, !.behind = n \in group.replicas, !.fencedBy = {}]]
+           [@ EXCEPT !.generation = @ + 1, !.behind = n \in group.replicas, !.fencedBy = {},
+                     !.gatherings = {}]]
     /\ promised' = [promised EXCEPT ![n] = None]
     /\ accepted' = [accepted EXCEPT ![n] = None]
     /\ head' = [head EXCEPT ![n] = NoHead]
@@ -103,8 +112,6 @@ FenceDisk(c, n) ==
 (* acknowledged alone is gone.                                              *)
 EnoughOthers ==
     Max(Overlapping(group.writeQuorum), Min(group.writeQuorum, Cardinality(group.replicas) - 1))
-
-Most(numbers) == CHOOSE b \in numbers : \A other \in numbers : other <= b
 
 (* At which ballot a head is taken over.  If a write quorum of the others has accepted it, it is *)
 (* chosen already, and one more vote for it changes nothing.  Any other head must be proposed    *)
@@ -151,19 +158,21 @@ Gather(n, q) ==
     /\ FencedByAll(n)
     /\ q \notin DOMAIN reads
     /\ reads' = (q :> <<>>) @@ reads
-    /\ disk' = [disk EXCEPT ![n].epoch = @ + 1]
+    /\ disk' = [disk EXCEPT ![n].epoch = @ + 1, ![n].gatherings = @ \cup {q}]
     /\ UNCHANGED <<group, promised, accepted, head, used, proposed, reply>>
 
 (* If enough others report that they have nothing of a path, this node has nothing   *)
 (* either, and takes over the highest promise and the highest number of forgotten    *)
-(* generations that they reported.  A node without a replica has nothing to recover. *)
+(* generations that they reported.  Only a read that it began for its present disk   *)
+(* will do: older reports may precede its lost votes.  A node without a replica has  *)
+(* nothing to recover.                                                               *)
 ReportsOfOthers(n, q, counted) ==
     UNION { reads[q][s] : s \in counted \cap (group.replicas \ {n}) }
 
 Back(n, q, counted) ==
     /\ disk[n].behind
     /\ FencedByAll(n)
-    /\ n \in group.replicas => q \in DOMAIN reads
+    /\ q \in disk[n].gatherings
     /\ n \in group.replicas => counted \cap (group.replicas \ {n}) \subseteq DOMAIN reads[q]
     /\ n \in group.replicas => Cardinality(counted \cap (group.replicas \ {n})) >= EnoughOthers
     /\ n \in group.replicas =>
@@ -182,7 +191,7 @@ Back(n, q, counted) ==
 
 -----------------------------------------------------------------------------
 (* Any number of disks may be lost here, and so may what was acknowledged.  RegisterProof shows *)
-(* what clients can rely on in the behaviours that follow the three `Rules` of RegisterHistory. *)
+(* what clients can rely on in every behaviour.                                                 *)
 HealingNext ==
     \/ Next
     \/ \E r \in Node, q \in DOMAIN reads : Collect(r, q, accepted[r], group.replicas)

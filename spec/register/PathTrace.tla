@@ -6,8 +6,8 @@
 (* the events that concern both.                                           *)
 (*                                                                         *)
 (* An accepted trace is a behaviour of HealingSpec and of TieringSpec: see *)
-(* `refines` in manifest.toml.  The variables `granted`, `pending`,        *)
-(* `gatherings` and `floorsOwed` only add guards.                          *)
+(* `refines` in manifest.toml.  The variables `granted` and `pending` only *)
+(* add guards.                                                             *)
 (*                                                                         *)
 (* Every parameter comes from the event, so a state has at most one        *)
 (* successor and the state graph of a trace is a line: TraceView may hash  *)
@@ -60,7 +60,6 @@ ReplayCollect(e) ==
     /\ Collect_was_archived(e) = archived[Collect_node(e)]
     /\ Collect_was_finalized(e) = finalized[Collect_node(e)]
     /\ Collect(Collect_node(e), Collect_read(e), Collect_was_accepted(e), Collect_counted(e))
-    /\ HasReported(Collect_node(e), Collect_read(e), Collect_was_accepted(e))
     /\ ForgetRecord(Collect_node(e), DeletionToShip(e), Collect_is_tiered(e))
 
 (* `Found` determines what is taken over: for a path of which *)
@@ -107,8 +106,6 @@ OnRecord(t) ==
 Begin ==
     /\ pending = <<>>
     /\ granted = {}
-    /\ gatherings = {}
-    /\ floorsOwed = {}
     /\ InitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace))
     /\ TieringInitFor(OnRecord(trace))
 
@@ -118,7 +115,6 @@ ForAllNodes(f, initial) == [n \in Node |-> IF n \in DOMAIN f THEN f[n] ELSE init
 Resume(s) ==
     /\ group = s.group /\ proposed = s.proposed /\ reads = s.reads
     /\ pending = s.pending /\ granted = s.granted
-    /\ gatherings = s.gatherings /\ floorsOwed = s.floorsOwed
     /\ sent = s.sent /\ admitted = s.admitted /\ recorded = s.recorded
     /\ promised = ForAllNodes(s.promised, None)
     /\ accepted = ForAllNodes(s.accepted, None)
@@ -151,12 +147,10 @@ TraceNext ==
     /\ Kind(Event) \notin {K_Grant, K_Recall} => UNCHANGED granted
     /\ cursor' = cursor + 1
     /\ pending' = PendingAfter(Event)
-    /\ gatherings' = GatheringsAfter(Event)
-    /\ floorsOwed' = FloorsOwedAfter(Event)
     /\ UNCHANGED trace
 
 TraceSpec ==
-    TraceInit /\ [][TraceNext]_<<vars, tieringVars, granted, trace, cursor, pending, gatherings, floorsOwed>>
+    TraceInit /\ [][TraceNext]_<<vars, tieringVars, granted, trace, cursor, pending>>
 
 (* The promises of the register that do not read its history.  Those of TieringMC all need the *)
 (* origin's state, which a trace lacks.                                                        *)

@@ -64,6 +64,7 @@ Owner(b) == b % BallotBase
 Claiming(b) == None < b /\ b < BallotBase
 Max(a, b) == IF a >= b THEN a ELSE b
 Min(a, b) == IF a <= b THEN a ELSE b
+Most(numbers) == CHOOSE b \in numbers : \A other \in numbers : other <= b
 
 (* The ballots that coordinators may use, besides claims, and the *)
 (* names of quorum reads.  Models replace both sets by small      *)
@@ -105,8 +106,8 @@ Shown(r) == IF accepted[r] = None THEN NoHead ELSE head[r]
 (* `behind` has lost what it had promised and accepted, and does not vote until it has      *)
 (* recovered; `fencedBy` are the nodes that have discarded what it reported in its previous *)
 (* disk generation.  `epoch` rises once all have: reads count only what it has reported     *)
-(* since then.                                                                              *)
-FirstDisk == [generation |-> 1, behind |-> FALSE, fencedBy |-> {}, epoch |-> 0]
+(* since then.  `gatherings` are the reads with which it is recovering.                     *)
+FirstDisk == [generation |-> 1, behind |-> FALSE, fencedBy |-> {}, epoch |-> 0, gatherings |-> {}]
 
 MayVote(r) == r \in group.replicas /\ ~disk[r].behind
 
@@ -127,7 +128,7 @@ InitWith(replicas, preferred, writeQuorum) ==
     /\ disk = [n \in Node |-> FirstDisk]
 
 Init ==
-    \E replicas \in SUBSET Node \ {{}} :
+    \E replicas \in (SUBSET Node) \ {{}} :
         \E preferred \in replicas, writeQuorum \in 1..Cardinality(replicas) :
             InitWith(replicas, preferred, writeQuorum)
 
@@ -241,15 +242,23 @@ Refuse(r, step, b) ==
     /\ step = "accept" => b < promised[r]
     /\ UNCHANGED vars
 
-(* Report to a read what is accepted here; if nothing is, the ballot below *)
-(* which nothing will be accepted, and how many generations there were.  A *)
-(* request that arrives twice is answered twice, perhaps differently.  The *)
-(* read may count either answer, as each was true after the read began.    *)
+(* The newest proposal up to a ballot whose head has no versions, and so may be forgotten. *)
+NewestTombstone(limit) ==
+    Most({None} \cup { b \in DOMAIN proposed : b <= limit /\ proposed[b].head.versions = <<>> })
+
+(* Report to a read what is accepted here; if nothing is, how many generations there were.  The *)
+(* promise matters only where a head is or may be forgotten.  A request that arrives twice is   *)
+(* answered twice, perhaps differently.  The read may count either answer, as each was true     *)
+(* after the read began.                                                                        *)
+(*                                                                                              *)
+(* `epoch` and `passed` are not sent.  They say when the report was made: since which recovery  *)
+(* of the disk, and after the proposal of which tombstone (Collect, in Healing).                *)
 ReportOf(r) ==
     [accepted   |-> accepted[r],
-     promised   |-> IF accepted[r] = None THEN promised[r] ELSE None,
+     promised   |-> IF accepted[r] = None \/ head[r].versions = <<>> THEN promised[r] ELSE None,
      generation |-> IF accepted[r] = None THEN head[r].generation ELSE 0,
-     epoch      |-> disk[r].epoch]
+     epoch      |-> disk[r].epoch,
+     passed     |-> IF accepted[r] = None THEN NewestTombstone(promised[r]) ELSE None]
 
 Reports(q) == IF q \in DOMAIN reads THEN reads[q] ELSE <<>>
 ReportsBy(r, q) == IF r \in DOMAIN Reports(q) THEN reads[q][r] ELSE {}
@@ -308,8 +317,9 @@ TypeOK ==
     /\ \A b \in DOMAIN proposed : b \in Nat /\ proposed[b] \in [head : AnyHead, next : Nat]
     /\ reply \in [Node -> [Node -> [promised : Nat, accepted : Nat, head : AnyHead]]]
     /\ \A q \in DOMAIN reads : \A r \in DOMAIN reads[q] :
-           reads[q][r] \subseteq [accepted : Nat, promised : Nat, generation : Nat, epoch : Nat]
-    /\ disk \in [Node -> [generation : Nat, behind : BOOLEAN, fencedBy : SUBSET Node, epoch : Nat]]
+           reads[q][r] \subseteq [accepted : Nat, promised : Nat, generation : Nat, epoch : Nat, passed : Nat]
+    /\ disk \in [Node -> [generation : Nat, behind : BOOLEAN, fencedBy : SUBSET Node, epoch : Nat,
+                          gatherings : SUBSET DOMAIN reads]]
 
 THEOREM EachVariableHasItsType == Spec => []TypeOK
 =============================================================================

@@ -11,46 +11,9 @@
 (***************************************************************************)
 EXTENDS TracedRegister, Grants, TraceData
 
-VARIABLES
-    gatherings, \* the reads that each node has begun with Gather since it last lost its disk
-    floorsOwed, \* the ballots that replicas have yet to promise because of a Collect
+VARIABLE
     pending     \* ballot -> outcome: what was proposed here and not acknowledged yet, with the
                 \* outcome that its client must get
-
------------------------------------------------------------------------------
-(* Three rules that safety needs, and that the actions of Healing do not state. *)
-
-(* Back uses a read that its node began for its current disk. *)
-HasGathered(n, q) == [node |-> n, read |-> q] \in gatherings
-
-GatheringsAfter(e) ==
-    CASE Kind(e) = K_Gather -> gatherings \cup {[node |-> Gather_node(e), read |-> Gather_read(e)]}
-      [] Kind(e) = K_Lose   -> { each \in gatherings : each.node # Lose_node(e) }
-      [] OTHER              -> gatherings
-
-(* Collect uses a read that began after the tombstone was proposed, so its own node has reported *)
-(* the tombstone.  A trace does not show when the other replicas were asked.                     *)
-HasReported(r, q, b) == \E report \in ReportsBy(r, q) : report.accepted = b
-
-(* After Collect, a replica raises its floor to the reported promises before it promises or *)
-(* reports.                                                                                 *)
-OwesFloor(r) == \E owed \in floorsOwed : owed.node = r
-
-(* A request may arrive twice, and the collector may have seen only the lowest answer.  A report *)
-(* of the tombstone b shows no promise: its replica made none above b with an older head.        *)
-LowestPromise(s, q, b) ==
-    LET usable == { report \in ReportsBy(s, q) : report.accepted \in {None, b} }
-        ballots == { report.promised : report \in usable }
-    IN  IF ballots = {} THEN None ELSE CHOOSE low \in ballots : \A other \in ballots : low <= other
-
-(* A node owes nothing once it has no promise at all: it has lost its disk, or given up the slot. *)
-FloorsOwedAfter(e) ==
-    LET new == IF Kind(e) # K_Collect THEN {}
-               ELSE { [node |-> Collect_node(e),
-                       ballot |-> LowestPromise(s, Collect_read(e), Collect_was_accepted(e))] :
-                      s \in Collect_counted(e) }
-    IN  { owed \in floorsOwed \cup new :
-              promised'[owed.node] # None /\ promised'[owed.node] < owed.ballot }
 
 -----------------------------------------------------------------------------
 ReplayPrepare(e) ==
@@ -63,7 +26,6 @@ ReplayPromise(e) ==
     /\ Promise_was_promised(e) = promised[Promise_node(e)]
     /\ Promise_was_accepted(e) = accepted[Promise_node(e)]
     /\ Promise_was_generation(e) = Shown(Promise_node(e)).generation
-    /\ ~OwesFloor(Promise_node(e))
     /\ Promise(Promise_node(e), Promise_ballot(e))
 
 (* A request has no values that its operation and its condition do not use, and every write has *)
@@ -214,7 +176,6 @@ ReplayReport(e) ==
     /\ Report_was_promised(e) = promised[Report_node(e)]
     /\ Report_was_accepted(e) = accepted[Report_node(e)]
     /\ Report_was_generation(e) = Shown(Report_node(e)).generation
-    /\ ~OwesFloor(Report_node(e))
     /\ Report(Report_node(e), Report_read(e))
 
 ReplayRead(e) ==
@@ -239,7 +200,6 @@ ReplayNotify(e) ==
 
 ReplayBack(e) ==
     /\ Back(Back_node(e), Back_read(e), Back_counted(e))
-    /\ HasGathered(Back_node(e), Back_read(e))
 
 (* An event about a lost disk concerns all of the node's paths.  For *)
 (* those that the node has already recovered, it changes nothing.    *)

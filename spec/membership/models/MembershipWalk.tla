@@ -32,7 +32,7 @@ WalkNext ==
            \/ Do(<<"Begin", n>>, Begin(Majority(Node \ {n})))
            \/ IsMoving(Last) /\ Do(<<"Fence">>, Fence({n}))
            \/ Do(<<"Drop", n>>, Drop(n))
-       \/ ~copy.isCopied /\ \E nodes \in SUBSET copy.fenced \ {{}} : Copies(nodes)
+       \/ ~copy.isCopied /\ \E nodes \in (SUBSET copy.fenced) \ {{}} : Copies(nodes)
        \/ Every(11) /\ \E nodes \in SUBSET Node, b \in Ballot : Do(<<"Read", nodes>>, Read(nodes, b, Now))
        \/ Do(<<"Finish">>, Finish)
        \/ Every(9) /\ Do(<<"Abandon">>, Abandon)
