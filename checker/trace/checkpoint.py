@@ -17,7 +17,7 @@ from checker.tla.tla_value import Shape
 from checker.trace.states import State, with_nodes
 from checker.untrusted import require_format
 
-CHECKPOINT_FORMAT: Final = 1
+CHECKPOINT_FORMAT: Final = 2
 """The format number of a checkpoint's file, which `ReplayCheckpoint` defines."""
 BYTES_MAX: Final = 32 * 2**20
 """The maximum total size of the states and events of all keys in a checkpoint."""

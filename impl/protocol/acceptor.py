@@ -186,6 +186,7 @@ def on_read(register: Register, request: Read) -> events.Report:
     """Return the trace event for reporting a register's state to a read, which changes nothing (spec: Report)."""
     return events.Report(
         path=request.path,
+        cause=(request.cause,) if request.cause else (),
         read=request.read,
         was_promised=known(register.promised),
         was_accepted=known(register.accepted),

@@ -314,7 +314,10 @@ class Refuse(Found, frozen=True, tag="Refuse", kw_only=True):
 
 
 class Report(Found, frozen=True, tag="Report", kw_only=True):
-    """A replica reports its promised and accepted ballots to the read with the id `read`."""
+    """A replica reports its promised and accepted ballots to the read with the id `read`.
+
+    In a read for `Collect`, the collector's own report is the cause of the others.
+    """
 
     read: str
 

@@ -81,7 +81,7 @@ def on_collect(
     accepted: Ballot,
     states: Mapping[str, State],
 ) -> AcceptorStep:
-    """Return the step that deletes the row of a tombstone (spec: Collect, and then Floor).
+    """Return the step that deletes the row of a tombstone (spec: Collect).
 
     The step is taken only if the register is still a forgettable tombstone at the ballot `accepted`. Its promise and
     generation are preserved in the slot's floor.

@@ -41,12 +41,14 @@ class Read(msgspec.Struct, frozen=True, tag="read", array_like=True):
         read: The id of the read in traces.
         body: Whether the reported head includes its inline body.
         holder: The sender's node id if it also requests a read lease (Leases.tla), otherwise "".
+        cause: The trace event of the sender's own report, if the read is to collect a tombstone.
     """
 
     path: str
     read: str
     body: bool = False
     holder: str = ""
+    cause: str = ""
 
 
 class State(msgspec.Struct, frozen=True, tag="state", array_like=True):

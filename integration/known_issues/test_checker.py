@@ -1,27 +1,15 @@
 """The right behaviour for the checker's known defects. Each test's `reason` is a heading in docs/known-issues.md."""
 
-import re
 from pathlib import Path
 
 import pytest
 
-from checker.resources import specs
-from checker.verify import Options, verify
-from integration.traces.forgeries import CLUSTER
-from integration.traces.healing_traces import LOST, HealingBuilder
 from integration.traces.recombination import write
 from integration.traces.test_pieces import in_pieces
 from integration.traces.tiering_traces import FOREIGN, NODES, A, TraceBuilder
 from tracegen.amberio.cluster.scripting import expect
 
 pytestmark = pytest.mark.gate
-
-
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="A TLC from November 2026 or later cannot read the server's specs"
-)
-def test_no_spec_relies_on_the_precedence_of_subset_over_difference() -> None:
-    assert [file.name for file in specs().rglob("*.tla") if re.search(r"SUBSET [\w.]+ \\ ", file.read_text())] == []
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="Continuous verification can raise a false alarm")
@@ -37,10 +25,3 @@ def test_a_foreign_object_that_was_read_before_verification_began_may_be_replace
     refused = in_pieces([run], NODES).refused
     expect("the refusal of the path whose trace is complete", refused.get(late.path), None)
     assert refused == {}
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The replay misses two errors in collecting a tombstone")
-def test_a_collection_cannot_count_another_replicas_report_from_before_the_tombstone(tmp_path: Path) -> None:
-    trace = HealingBuilder("reported early")
-    trace.collect_with_early_reports([LOST])
-    assert verify(write(tmp_path, [(trace.path, trace.behaviour())], CLUSTER), Options()).status != "accepted"

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from integration.traces.forgeries import NON_REPLICA, Forgery
 from integration.traces.healing_traces import GATHERING, LATE_ROUND, LOST, OTHERS, HealingBuilder
-from integration.traces.tiering_traces import NODES, A, B
+from integration.traces.tiering_traces import A, B
 
 Script = Callable[[HealingBuilder], object]
 _FORGERIES: Final[list[tuple[str, str, str, Script]]] = []
@@ -101,21 +101,28 @@ def a_collection_while_a_replica_has_the_object(trace: HealingBuilder) -> None:
     trace.collect("n1", is_tiered=False)
 
 
-@_against("ReplayCollect", "HasReported")
-def a_collection_by_a_read_from_before_the_tombstone(trace: HealingBuilder) -> None:
-    trace.collect_with_early_reports(NODES)
+@_against("Collect", "\\A s")
+def a_collection_by_a_report_from_before_the_tombstone(trace: HealingBuilder) -> None:
+    trace.collect_with_early_reports([LOST])
 
 
-@_against("ReplayPromise", "~OwesFloor")
+@_against("ReplayPromise", "Promise_was_promised(e)")
 def a_promise_that_was_reported_to_a_collection(trace: HealingBuilder) -> None:
     trace.promise(trace.collect_below_a_promise(), ["n1"])
 
 
-@_against("ReplayReport", "~OwesFloor")
-def a_report_with_a_floor_below_a_reported_promise(trace: HealingBuilder) -> None:
+@_against("Floor", "b >= promised[r]")
+def a_floor_below_a_reported_promise(trace: HealingBuilder) -> None:
     trace.collect_below_a_promise()
     trace.floor("n1", [LATE_ROUND - 1, LOST], 2)
-    trace.report("n1")
+
+
+@_against("ReplayReport", "Report_was_promised(e)")
+def a_new_disk_that_was_told_a_floor_below_a_reported_promise(trace: HealingBuilder) -> None:
+    trace.collect_below_a_promise()
+    trace.collect("n2", is_tiered=False)
+    trace.back(trace.notify(trace.replace_disk()))
+    trace.report(LOST)
 
 
 @_against("Floor", "MayVote(r)")
@@ -242,13 +249,13 @@ def a_gathering_with_the_id_of_an_old_read(trace: HealingBuilder) -> None:
     trace.replace_disk()
 
 
-@_against("Back", "n \\in group.replicas => q")
+@_against("Back", "q \\in disk[n].gatherings")
 def back_without_having_asked(trace: HealingBuilder) -> None:
     trace.prepare()
     trace.back(trace.notify(trace.replace_disk()), read="another")
 
 
-@_against("ReplayBack", "HasGathered")
+@_against("Back", "q \\in disk[n].gatherings")
 def back_by_a_gathering_for_an_earlier_disk(trace: HealingBuilder) -> None:
     trace.prepare()
     notifications = trace.notify(trace.replace_disk())

@@ -3,6 +3,7 @@
 One run has valid and forged behaviours of all kinds, interleaved at random and cut at random places.
 """
 
+import json
 import random
 from array import array
 from collections.abc import Iterator, Sequence
@@ -24,7 +25,7 @@ from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
 from checker.trace.piece import Piece
 from integration.traces.forgeries import CLUSTER, forgeries
-from integration.traces.healing_traces import healing_traces
+from integration.traces.healing_traces import LOST, HealingBuilder, healing_traces
 from integration.traces.recombination import MANIFEST, MEMBERSHIP, behaviours, run_of_simulator, write
 from integration.traces.tiering_forgeries import tiering_forgeries
 from integration.traces.tiering_traces import TraceBuilder, tiering_traces
@@ -72,8 +73,8 @@ def pieces_of(run: Path, count: int, seed: int) -> Iterator[Path]:
         yield folder.parent
 
 
-def in_pieces(pieces: Sequence[Path], nodes: Sequence[str]) -> Checked:
-    checked = Checked({})
+def in_pieces(pieces: Sequence[Path], nodes: Sequence[str], saved: ReplayCheckpoint | None = None) -> Checked:
+    checked = Checked({}, checkpoint=saved)
     manifest = MANIFEST
     for folder in pieces:
         if any(b'"event":"Enter"' in file.read_bytes() for file in folder.glob("traces/*")):
@@ -104,6 +105,39 @@ def assert_same_verdict(run: Path, count: int, seed: int) -> None:
     assert pieces.refused.keys() == whole.refused.keys() - undecided
     # the rule `begins`, which pieces lack, refuses one forged restart before TLC does
     assert len(pieces.refused.items() - whole.refused.items()) <= 1
+
+
+def cut_while_healing(folder: Path) -> tuple[Path, Path]:
+    """Return two pieces of a run. The second has a `Collect` and a `Back` whose reads began in the first."""
+    collecting, recovering = HealingBuilder("collected"), HealingBuilder("recovered")
+    collecting.collect_below_a_promise()
+    collecting.prepare("n1", by=(), round=10)  # each piece needs an event for the canary
+    recovering.prepare("n1")
+    recovering.back(recovering.notify(recovering.replace_disk()))
+    whole = write(folder / "whole", [(each.path, each.behaviour()) for each in (collecting, recovering)], CLUSTER)
+    early, late = folder / "early/traces", folder / "late/traces"
+    early.mkdir(parents=True)
+    late.mkdir(parents=True)
+    for file in whole.glob("traces/*.ndjson"):
+        lines = file.read_text().splitlines(keepends=True)
+        last = "Back" if file.name.startswith(LOST) else "Collect"
+        cut = next((at for at, line in enumerate(lines) if json.loads(line)["event"] == last), len(lines))
+        (early / file.name).write_text("".join(lines[:cut]))
+        if lines[cut:]:
+            (late / file.name).write_text("".join(lines[cut:]))
+    return early.parent, late.parent
+
+
+@pytest.mark.deep
+def test_a_check_resumes_from_a_checkpoint_of_format_1(tmp_path: Path) -> None:
+    """Release 1.6.0 has written the checkpoint, from the first of these pieces."""
+    saved = ReplayCheckpoint.read(Path(__file__).parent / "saved/checkpoint-1.json")
+    checked = in_pieces([cut_while_healing(tmp_path)[1]], CLUSTER, saved)
+    assert checked.checkpoint is not None and (checked.refused, checked.skipped) == ({}, 0)
+    states = {
+        key: each.state.record for key, each in checked.checkpoint.keys.items() if each.state and not each.pending
+    }
+    assert "passed" in states["collected"] and "behind|->TRUE" not in states["recovered"]
 
 
 @pytest.mark.deep

@@ -111,6 +111,17 @@ Begin ==
 
 ForAllNodes(f, initial) == [n \in Node |-> IF n \in DOMAIN f THEN f[n] ELSE initial]
 
+(* A checkpoint of format 1 has the gatherings beside the disks.  It does not say when a report *)
+(* was made, so that counts as late enough.                                                     *)
+FromFormat1(s) ==
+    LET Dated(report) == report @@ [passed |-> report.promised]
+        GatheringsOf(n) == { each.read : each \in { each \in s.gatherings : each.node = n } }
+    IN  [s EXCEPT !.disk = [n \in DOMAIN s.disk |-> s.disk[n] @@ [gatherings |-> GatheringsOf(n)]],
+                  !.reads = [q \in DOMAIN s.reads |->
+                                [r \in DOMAIN s.reads[q] |-> { Dated(report) : report \in s.reads[q][r] }]]]
+
+Saved(t) == IF "gatherings" \in DOMAIN Resumed(t) THEN FromFormat1(Resumed(t)) ELSE Resumed(t)
+
 (* The state in which the path's behaviour ended in the last piece.  Nodes may have joined since. *)
 Resume(s) ==
     /\ group = s.group /\ proposed = s.proposed /\ reads = s.reads
@@ -131,7 +142,7 @@ Resume(s) ==
 TraceInit ==
     /\ trace \in 1..Len(Traces)
     /\ cursor = 1
-    /\ IF IsResumed(trace) THEN Resume(Resumed(trace)) ELSE Begin
+    /\ IF IsResumed(trace) THEN (\E s \in {Saved(trace)} : Resume(s)) ELSE Begin
 
 TraceNext ==
     /\ cursor <= Len(Traces[trace])

@@ -1,6 +1,7 @@
 """Every TLA+ module of our specs parses without errors or warnings."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 
@@ -68,3 +69,9 @@ def test_the_parser_warns_of_a_name_that_two_modules_define(tmp_path: Path) -> N
         (tmp_path / f"{name}.tla").write_text(f"---- MODULE {name} ----\nBoth == {name!r}\n====\n".replace("'", '"'))
     (tmp_path / "C.tla").write_text("---- MODULE C ----\nEXTENDS A, B\n====\n")
     assert any("Both" in line for line in parse(tmp_path, [tmp_path / "C.tla"]))
+
+
+def test_no_module_leaves_the_precedence_of_subset_open() -> None:
+    """A current TLC refuses `SUBSET S \\ T` without parentheses, although the bundled one reads it."""
+    is_open = re.compile(r"(?<!\()\b(?:SUBSET|UNION) [\w.]+ \\ ")
+    assert [file.name for file in SPECS.rglob("*.tla") if is_open.search(file.read_text())] == []

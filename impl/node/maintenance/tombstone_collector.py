@@ -22,7 +22,7 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import AmberioError
-from impl.base.model import Ballot, Register, ReplicaSet
+from impl.base.model import Ballot, Register
 from impl.node.context import NodeContext
 from impl.node.replica.replica import Replica
 from impl.protocol.garbage import is_forgettable, may_collect, on_collect
@@ -210,7 +210,12 @@ class TombstoneCollector(Job):
         if register.accepted != accepted:
             return False  # written since the scan: a newer tombstone has its own grace time
         request = Read(path, next(self._reads))
-        states = await self._states(group, request)
+        own = await self._ask(self._node_id, request)
+        if not isinstance(own, State) or own.accepted != accepted:
+            return False
+        # The others must report after the tombstone was proposed (spec: Clearances), and their cause shows that.
+        others = [node for node in group.nodes if node != self._node_id]
+        states = {self._node_id: own} | await self._states(others, Read(path, request.read, cause=own.event))
         if not may_collect(accepted, group, states):
             return False
         if len(group.nodes) > 1 and not (register.head is not None and register.head.is_dropped):
@@ -218,8 +223,6 @@ class TombstoneCollector(Job):
             await marks.require(self._replicated_at.get((path, accepted)) or marks.all())
         if epoch != self._fence.epoch:
             return False
-        if states[self._node_id].accepted != accepted:
-            return False  # collected meanwhile; if it comes back, it needs a new read (HasReported of RegisterTrace)
         decide = partial(
             on_collect,
             path=path,
@@ -235,13 +238,14 @@ class TombstoneCollector(Job):
 
         A quorum read would not do, because it could copy the tombstone back to a replica that has collected it.
         """
-        states = await self._states(group := self._locate(path)[1], Read(path, next(self._reads)))
+        group = self._locate(path)[1]
+        states = await self._states(group.nodes, Read(path, next(self._reads)))
         is_here = self._node_id in group.nodes and (await self._store.registers.read(path)).accepted == accepted
         return is_here and may_collect(accepted, group, states)
 
-    async def _states(self, group: ReplicaSet, request: Read) -> dict[str, State]:
-        replies = await asyncio.gather(*(self._ask(node, request) for node in group.nodes))
-        return {node: reply for node, reply in zip(group.nodes, replies, strict=True) if isinstance(reply, State)}
+    async def _states(self, nodes: Sequence[str], request: Read) -> dict[str, State]:
+        replies = await asyncio.gather(*(self._ask(node, request) for node in nodes))
+        return {node: reply for node, reply in zip(nodes, replies, strict=True) if isinstance(reply, State)}
 
     async def _ask(self, node: str, request: Read) -> Reply | AmberioError:
         if node != self._node_id:
