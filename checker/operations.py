@@ -1,7 +1,7 @@
 """The history of any run: the operations of clients and the faults that were injected, as lines of history.ndjson.
 
 Times are microseconds on one monotonic clock that all clients share. Lines may be in any order. A model may decode
-operations into a typed view of its own, as those in checker/history/amberio, s3 and blocks.py do.
+operations into a typed view of its own, as those in checker/systems/amberio, s3 and blocks.py do.
 """
 
 import json
@@ -16,8 +16,8 @@ from typing import Any, Final, Literal, TypeVar
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.text import read_lines, require_shallow
-from checker.untrusted import is_truncated
+from checker.support.text import read_lines, require_shallow
+from checker.support.untrusted import is_truncated
 
 HISTORY_FILE: Final = "history.ndjson"
 VALUE_CHARACTERS_MAX: Final = 160

@@ -19,16 +19,16 @@ import msgspec
 from checker.errors import CannotCheck, Incompatible, unexpected
 from checker.history import HISTORY_FILE, TracedRun, find_model
 from checker.history.catalog import FILE_SUFFIXES, OF_AMBERIO
-from checker.provenance.choice import ChosenSpecs, WhichSpecs, chosen_specs
-from checker.provenance.releases import other_release
 from checker.replay import mapping_gaps, unconstrained
 from checker.replay.actions_taken import actions_taken, guessed_actions
 from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
-from checker.run_file import RunFile, earlier_parts, recognised_manifest, unstopped
-from checker.scope import GUESSED, Detail, Inputs, Scope, Unconstrained, counted, listed
-from checker.session import Session
+from checker.replay.session import Session
+from checker.run.provenance.choice import ChosenSpecs, WhichSpecs, chosen_specs
+from checker.run.provenance.releases import other_release
+from checker.run.run_file import RunFile, earlier_parts, recognised_manifest, unstopped
+from checker.support.untrusted import require_regular_files
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, only_since, read_traces
@@ -37,8 +37,8 @@ from checker.trace.load import Traces, is_trace_folder
 from checker.trace.manifest import Manifest
 from checker.trace.omissions import require_every_node, unheard_nodes
 from checker.trace.piece import Piece
-from checker.untrusted import require_regular_files
 from checker.verdict import COMPATIBILITY, HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict, run_check
+from checker.verdict.scope import GUESSED, Detail, Inputs, Scope, Unconstrained, counted, listed
 
 NOTHING_TO_CHECK: Final = "so there is nothing to check"
 UNCHECKED_FIELDS: Final = "nothing checks these logged fields"
@@ -422,7 +422,7 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
             "--tlc-jar is a file of this machine, and on a cluster each worker has a TLC of its own: the file that its "
             f"${tlc.JAR_VARIABLE} names, or the one that pip installed there; leave one of the two options out"
         )
-    from checker.dask_cluster import connect
+    from checker.support.dask_cluster import connect
     from checker.tla.cluster_tlc import ClusterTlc
 
     with connect(options.cluster) as cluster:

@@ -19,7 +19,7 @@ from typing import Annotated, Final, NoReturn
 import msgspec
 import typer
 
-from checker.progress import Progress
+from checker.support.progress import Progress
 from tracegen.amberio.cluster.reached import Reached
 from tracegen.amberio.mutants.catalogue import SOURCES
 from tracegen.amberio.search.aiming.change import server_sources

@@ -8,7 +8,7 @@ from typing import Final
 
 import typer
 
-from checker.progress import Progress
+from checker.support.progress import Progress
 from impl.api.iam.api import SERVICES
 from impl.api.s3.operations import OPERATIONS
 from tracegen.amberio.cluster.client.admin import endpoints

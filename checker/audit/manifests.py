@@ -9,8 +9,6 @@ from typing import Final
 
 from checker.audit.guards import ALONG_PATH, Guards
 from checker.errors import CannotCheck
-from checker.progress import Notify
-from checker.provenance.choice import current_manifest
 from checker.replay.actions_taken import actions_taken, guessed_actions
 from checker.replay.driver import IN_NEXT, Driver, driver_of
 from checker.replay.replay import Replay
@@ -19,15 +17,17 @@ from checker.replay.variation.changes import Change, Sampling
 from checker.replay.variation.engine import Engine
 from checker.replay.variation.gaps import AUDIT, NOT_ACCEPTED, Findings
 from checker.replay.variation.replays import RunSubject
-from checker.run_file import manifest_of
-from checker.scope import Scope, counted
+from checker.run.provenance.choice import current_manifest
+from checker.run.run_file import manifest_of
+from checker.support.progress import Notify
+from checker.support.untrusted import require_regular_files
 from checker.tla import tlc, tlc_config
 from checker.tla.libraries import write_modules
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
-from checker.untrusted import require_regular_files
 from checker.verdict import TRACE, Check, ReplayDetails, Verdict
+from checker.verdict.scope import Scope, counted
 from checker.verify import Options
 
 SAMPLING: Final = Sampling(sites=40, following=20, events=1_200)

@@ -17,10 +17,10 @@ from typing import Final, cast
 
 from checker.audit.guards import Guards
 from checker.errors import CannotCheck
-from checker.progress import Notify
 from checker.replay.variation.changes import Changes, Event, Sampling, Variant, absurd
 from checker.replay.variation.engine import Engine, Result
 from checker.replay.variation.gaps import AUDIT, NOT_ACCEPTED, Findings
+from checker.support.progress import Notify
 from checker.tla import expression as ex
 from checker.tla import temporal, tlc_config
 from checker.tla.expression import Kind, Level

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from checker.behaviours.values import plain, shown
-from checker.scope import counted
 from checker.tla.printer import call_text
 from checker.tla.tla_value import Value
+from checker.verdict.scope import counted
 
 TlaState = Mapping[str, Value]
 

@@ -10,8 +10,8 @@ from typing import Any
 from checker.behaviours.behaviour import Behaviour, Behaviours, SpecStep, TlaState, listing
 from checker.behaviours.values import differences, frozen, plain
 from checker.errors import CannotCheck
-from checker.scope import counted
 from checker.tla.printer import call_text
+from checker.verdict.scope import counted
 
 
 @dataclass(frozen=True, slots=True)

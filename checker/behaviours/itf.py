@@ -10,9 +10,9 @@ from typing import Final
 
 from checker.behaviours.behaviour import Behaviour, Behaviours, SpecStep
 from checker.errors import CannotCheck
+from checker.support.untrusted import replace_file
 from checker.tla.literals import as_json
 from checker.tla.tla_value import Function, Set, Value
-from checker.untrusted import replace_file
 
 ACTION: Final = "mbt::actionTaken"
 PICKS: Final = "mbt::nondetPicks"

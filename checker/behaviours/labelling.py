@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from checker.new_spec.outline import Outline, arguments
+from checker.specs.new_spec.outline import Outline, arguments
 from checker.tla import expression as ex
 from checker.tla import tlc_config
 from checker.tla.actions import Context, named_actions

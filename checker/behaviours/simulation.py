@@ -11,8 +11,8 @@ from checker.behaviours import labelling
 from checker.behaviours.behaviour import Behaviour, Behaviours, SpecStep, TlaState
 from checker.behaviours.values import plain
 from checker.errors import CannotCheck
-from checker.new_spec import outline as outlines
-from checker.text import read_text
+from checker.specs.new_spec import outline as outlines
+from checker.support.text import read_text
 from checker.tla import tla_value, tlc
 from checker.tla.libraries import write_modules
 from checker.tla.tla_value import Function, Text, Value

@@ -22,11 +22,11 @@ from checker.cli.options import (
     refuse_options,
 )
 from checker.errors import CannotCheck
-from checker.progress import Progress
-from checker.provenance.choice import WhichSpecs
 from checker.replay.variation.gaps import read_waivers
 from checker.report import echo_verdict, folder_for, write_reports
-from checker.terminal import echo_json
+from checker.run.provenance.choice import WhichSpecs
+from checker.support.progress import Progress
+from checker.support.terminal import echo_json
 from checker.trace_module.check import ModuleOptions
 from checker.verdict import recorded_verdict
 from checker.verify import Options

@@ -21,19 +21,19 @@ from checker.cli.options import (
     refuse_options,
 )
 from checker.errors import CannotCheck
-from checker.progress import Progress
-from checker.provenance.choice import WhichSpecs, chosen_specs
 from checker.questions.answers import ask
 from checker.questions.subjects import OfManifest, OfModule, Subject, Violation, located
 from checker.replay.replay import Replay
-from checker.terminal import echo, echo_json
+from checker.run.provenance.choice import WhichSpecs, chosen_specs
+from checker.support.progress import Progress
+from checker.support.terminal import echo, echo_json
+from checker.support.untrusted import require_regular_files
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace_module.check import ModuleOptions, module_of
 from checker.trace_module.log import read_log
 from checker.trace_module.search import HEAP_MB, search
-from checker.untrusted import require_regular_files
 from checker.verify import Options, verify
 
 

@@ -10,10 +10,10 @@ from rich.console import Console
 
 from checker.cli.options import AsJson, ManifestFile, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
-from checker.progress import Progress
-from checker.provenance.choice import current_manifest
 from checker.replay.explore import End, Ends, Explored, ends_of, explore
-from checker.terminal import Terminal, echo_json
+from checker.run.provenance.choice import current_manifest
+from checker.support.progress import Progress
+from checker.support.terminal import Terminal, echo_json
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 

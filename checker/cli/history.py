@@ -20,16 +20,15 @@ from checker.history.catalog import BUILT_IN, FILE_SUFFIXES, find_model, model_n
 from checker.history.deadline import each_within, within
 from checker.history.formats import read_any
 from checker.operations import History, Operation, read_history
-from checker.progress import Progress
-from checker.provenance.choice import current_manifest
 from checker.report import REPORT_FILE, echo_verdict, folder_for, rechecked_folder, write_reports
 from checker.report.summary import result
-from checker.run_file import RunFile, require_known_formats
-from checker.scope import counted
-from checker.terminal import echo, echo_json
+from checker.run.provenance.choice import current_manifest
+from checker.run.run_file import RunFile, require_known_formats
+from checker.support.progress import Progress
+from checker.support.terminal import echo, echo_json
+from checker.support.untrusted import require_regular_files
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import read_traces
-from checker.untrusted import require_regular_files
 from checker.verdict import (
     ACCEPTED,
     HISTORY,
@@ -41,6 +40,7 @@ from checker.verdict import (
     Verdict,
     recorded_verdict,
 )
+from checker.verdict.scope import counted
 
 QUICK_SHARE: Final = 0.1
 """The fraction of the deadline that one of several files may use before it gets a process of its own."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from checker.cli.program import ExitCodes, Groups, program, run_program
 from checker.errors import CannotCheck
-from checker.signals import interrupt, stop_signals
+from checker.support.signals import interrupt, stop_signals
 
 EXIT_CODES: Final = {
     "verify": ExitCodes(

@@ -11,13 +11,14 @@ import msgspec
 import typer
 from rich.console import Console
 
-from checker import resources
 from checker.behaviours import Behaviours, simulation
 from checker.behaviours.itf import write_itf
 from checker.cli.options import AsJson, Libraries, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
-from checker.modelcheck import standalone
-from checker.modelcheck.model import (
+from checker.report import as_junit
+from checker.report.counterexample import as_html
+from checker.specs.modelcheck import standalone
+from checker.specs.modelcheck.model import (
     BoundedModel,
     ModelResult,
     SpecMutant,
@@ -27,15 +28,14 @@ from checker.modelcheck.model import (
     check,
     read_suite,
 )
-from checker.modelcheck.results import LongRunRecorder
-from checker.progress import Progress
-from checker.report import as_junit
-from checker.report.counterexample import as_html
-from checker.scope import Scope
-from checker.terminal import Terminal, echo_json
+from checker.specs.modelcheck.results import LongRunRecorder
+from checker.support import resources
+from checker.support.progress import Progress
+from checker.support.terminal import Terminal, echo_json
+from checker.support.untrusted import replace_file, require_no_link
 from checker.tla import counterexample, tlc
-from checker.untrusted import replace_file, require_no_link
 from checker.verdict import Anomaly, Check, Verdict
+from checker.verdict.scope import Scope
 
 SPECS = resources.specs()
 REPORTS = Path("runs/models")

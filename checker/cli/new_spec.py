@@ -10,15 +10,15 @@ import typer
 
 from checker.cli.options import AsJson, Libraries, TlcJar, refuse_options
 from checker.errors import CannotCheck
-from checker.new_spec import outline as outlines
-from checker.new_spec.inventory import Inventory, inventory_of
-from checker.new_spec.inventory_text import inventory_lines
-from checker.new_spec.proposal import Proposal
-from checker.new_spec.raw_log import read_raw, read_unknown
-from checker.new_spec.skeleton import MANIFEST, RUN, Skeleton
-from checker.new_spec.walk import walk
-from checker.progress import Progress
-from checker.terminal import echo, echo_json
+from checker.specs.new_spec import outline as outlines
+from checker.specs.new_spec.inventory import Inventory, inventory_of
+from checker.specs.new_spec.inventory_text import inventory_lines
+from checker.specs.new_spec.proposal import Proposal
+from checker.specs.new_spec.raw_log import read_raw, read_unknown
+from checker.specs.new_spec.skeleton import MANIFEST, RUN, Skeleton
+from checker.specs.new_spec.walk import walk
+from checker.support.progress import Progress
+from checker.support.terminal import echo, echo_json
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 

@@ -79,7 +79,7 @@ def program(
         if is_wanted:
             from importlib.metadata import version
 
-            from checker.terminal import echo
+            from checker.support.terminal import echo
 
             echo(f"{name} {version('amberio')}")
             raise typer.Exit
@@ -111,7 +111,7 @@ def run_program(app: typer.Typer, name: str, describe: Callable[[str], str]) -> 
         if isinstance(error, SystemExit) and (isinstance(error.__context__, typer.Exit) or error.code == _FAILED):
             raise
         try:
-            from checker.terminal import echo
+            from checker.support.terminal import echo
 
             if not isinstance(error.__context__, BrokenPipeError):  # the reader has gone, as `head` does
                 echo(describe(unexpected(error)), err=True)
@@ -138,8 +138,8 @@ def _command(
     describe: Callable[[Exception], str],
     admit: Callable[[str], None],
 ) -> Any:
-    from checker.progress import Progress
-    from checker.terminal import echo
+    from checker.support.progress import Progress
+    from checker.support.terminal import echo
 
     with Progress(title, "starting"):  # the first start after an installation compiles for seconds
         command = pkgutil.resolve_name(location)

@@ -10,12 +10,12 @@ import typer
 
 from checker.cli.options import AsJson, TlcJar
 from checker.errors import CannotCheck
-from checker.progress import Progress
-from checker.scope import Release
-from checker.terminal import echo, echo_json
+from checker.support.progress import Progress
+from checker.support.terminal import echo, echo_json
 from checker.tla import features, installation, tlc
 from checker.tla.installation import COMMUNITY_MODULES, LATEST, LOCK_FILE, TOOLS, TOOLS_RELEASE
 from checker.tla.libraries import COMMUNITY, module_texts
+from checker.verdict.scope import Release
 
 _WHY: Final = {
     "named": f"named by --tlc-jar or ${tlc.JAR_VARIABLE}",

@@ -25,14 +25,14 @@ from checker.cli.options import (
 )
 from checker.errors import CannotCheck, Incompatible
 from checker.history import HISTORY_FILE, read_history
-from checker.known import read_known, tolerating
-from checker.progress import Progress
-from checker.provenance.choice import WhichSpecs, record_specs
 from checker.report import JUNIT_FILE, REPORT_FILE, as_junit, echo_verdict, folder_for, rechecked_folder, write_reports
-from checker.terminal import echo, echo_json
+from checker.run.provenance.choice import WhichSpecs, record_specs
+from checker.support.progress import Progress
+from checker.support.terminal import echo, echo_json
+from checker.support.untrusted import require_no_link, require_regular_files
 from checker.trace.load import is_trace_folder
-from checker.untrusted import require_no_link, require_regular_files
 from checker.verdict import VERDICT_FILE, Verdict, recorded_verdict
+from checker.verdict.known import read_known, tolerating
 from checker.verify import Options, verify
 
 

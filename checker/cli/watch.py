@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
 from checker.errors import CannotCheck, unexpected
-from checker.progress import Progress
-from checker.resources import package_directory
-from checker.terminal import echo
+from checker.support.progress import Progress
+from checker.support.resources import package_directory
+from checker.support.terminal import echo
 from checker.tla import tlc
 from checker.tla.user_cache import user_cache
 from checker.trace_module.search import HEAP_MB

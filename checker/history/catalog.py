@@ -10,9 +10,6 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.history.amberio.model import VOLUME_GUARANTEES, Generations
-from checker.history.amberio.shared_cache import SharedCache
-from checker.history.blocks import BlockDevice, Guarantee
 from checker.history.cycles import Isolation
 from checker.history.model import Model
 from checker.history.models.append import AppendLists
@@ -29,8 +26,11 @@ from checker.history.models.sessions import SessionGuarantee, Sessions
 from checker.history.models.sets import GrowOnlySet
 from checker.history.models.spec import SpecModel
 from checker.history.models.watch import Watch
-from checker.history.s3.model import S3Bucket
 from checker.operations import Operation
+from checker.systems.amberio.model import VOLUME_GUARANTEES, Generations
+from checker.systems.amberio.shared_cache import SharedCache
+from checker.systems.blocks import BlockDevice, Guarantee
+from checker.systems.s3.model import S3Bucket
 
 FILE_SUFFIXES: Final = (".py", ".toml")
 """The endings of the names of models that are files."""

@@ -27,6 +27,8 @@ if TYPE_CHECKING:  # most histories have no traces, and these modules are slow t
 EXAMPLES_MAX: Final = 5  # anomalies of one name that a verdict describes
 REASONS_MAX: Final = 10
 NO_EVIDENCE: Final = "no successful operation saw the effect of another, so the history shows nothing"
+_OUR_PACKAGES: Final = ("checker.history.", "checker.systems.")
+"""The packages whose models are known to behave the same after they have been copied to another process."""
 
 Value = int | str
 
@@ -238,7 +240,7 @@ def _check(
     except CannotCheck as error:
         progress.insert(0, _GivenUp(str(error)))
     else:
-        if deadline_s is not None and not (trusts_copy or type(model).__module__.startswith(f"{__package__}.")):
+        if deadline_s is not None and not (trusts_copy or type(model).__module__.startswith(_OUR_PACKAGES)):
             return _check(model, history, None, stops_at_anomaly=stops_at_anomaly, trusts_copy=True)
     return _result(model, progress, sorted(by_key), outcomes)
 

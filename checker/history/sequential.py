@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from checker.history.model import Model
 from checker.history.search import ILLEGAL, Configuration, Machine, OverBudget, Search
 from checker.operations import Operation, brief
-from checker.scope import counted
 from checker.verdict import Anomaly
+from checker.verdict.scope import counted
 
 WITNESS_LEVELS: Final = 24  # how many operations a witness reaches back
 SHRINK_BUDGET: Final = 10_000  # configurations, for each attempt to drop an operation from a witness

@@ -11,7 +11,6 @@ from checker.errors import CannotCheck
 from checker.questions.subjects import Subject
 from checker.replay.explain import RAW_CHARACTERS_MAX, titled
 from checker.replay.path import Moment
-from checker.scope import counted, listed
 from checker.tla import expression as ex
 from checker.tla import tla_value
 from checker.tla.actions import Disjunct
@@ -19,6 +18,7 @@ from checker.tla.expression import Bound, Expression
 from checker.tla.mismatch import brief
 from checker.tla.tla_source import Source
 from checker.tla.tla_value import Set, Shape, Text, Value, cut, items_of, parse
+from checker.verdict.scope import counted, listed
 
 ENABLED_TIMEOUT_S: Final = 20.0
 ARGUMENTS_SHOWN: Final = 6

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, Protocol
 
-from checker import terminal
 from checker.errors import CannotCheck
 from checker.replay import path, search
 from checker.replay.actions_taken import spec_actions
@@ -14,6 +13,7 @@ from checker.replay.evaluate import Words
 from checker.replay.explain import one_line
 from checker.replay.path import Moment
 from checker.replay.replay import Replay
+from checker.support import terminal
 from checker.tla import tlc_config
 from checker.tla.actions import Disjunct, named_actions
 from checker.tla.literals import as_json, with_model_values

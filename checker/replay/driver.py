@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 from checker.errors import CannotCheck
 from checker.replay import obligations, search
 from checker.replay.trace_data import declarations
-from checker.scope import SpecScope
 from checker.tla import expression as ex
 from checker.tla import sany, temporal, tla_source, tlc, tlc_config
 from checker.tla.expression import Definition, Expression
@@ -25,6 +24,7 @@ from checker.tla.literals import ABSENT, model_constants, with_model_values
 from checker.tla.tla_source import Source, one_line
 from checker.trace.manifest import GENERATED_MODULE, EventKind, Manifest
 from checker.trace.mapping import MappedStep, Spec, listed
+from checker.verdict.scope import SpecScope
 
 STEP: Final = "traceStep"
 """The name of the TLA+ variable that tracks progress within an event that stands for several steps.

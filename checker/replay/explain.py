@@ -18,13 +18,13 @@ from checker.replay.path import paths, state_changes
 from checker.replay.probe import probe
 from checker.replay.promises import first_broken
 from checker.replay.replay import Replay
-from checker.scope import counted
 from checker.tla.tla_source import Source
 from checker.tla.tla_value import cut
 from checker.trace.causes import BrokenRule
 from checker.trace.load import ONLY_KEY, Event, spelled
 from checker.trace.mapping import lookup
 from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
+from checker.verdict.scope import counted
 
 EXPLAINED_MAX: Final = 5
 """The maximum number of refusals that are explained in full. Each needs its own run of TLC, of a second or two."""

@@ -22,10 +22,10 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.replay.driver import source_of
 from checker.replay.replay import ENDING, Replay, printed_ends, printing_ends
-from checker.scope import Scope
 from checker.tla import tlc
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
+from checker.verdict.scope import Scope
 
 HEAP_MB: Final = 4096
 BATCH_EVENTS: Final = 100_000

@@ -6,8 +6,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from checker.errors import CannotCheck
-from checker.scope import Detail, SpecScope
-from checker.text import read_text
+from checker.support.text import read_text
 from checker.tla import expression as ex
 from checker.tla import temporal, tlc_config
 from checker.tla.actions import calls, free_actions
@@ -16,6 +15,7 @@ from checker.tla.implication import Goal
 from checker.tla.tla_source import Source
 from checker.trace.manifest import Manifest, Refinement
 from checker.trace.mapping import Spec, listed
+from checker.verdict.scope import Detail, SpecScope
 
 _SAFETY_OF: Final = "TraceSafetyOf_"
 _OTHER_CONJUNCTS: Final = "TraceSpecification"

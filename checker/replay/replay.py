@@ -31,7 +31,6 @@ from checker.replay import canary, search
 from checker.replay.coverage import Coverage
 from checker.replay.driver import STEP, Driver, driver_of
 from checker.replay.trace_data import data_module
-from checker.scope import Detail, Release
 from checker.tla import tlc, tlc_config
 from checker.tla.marks import Mark
 from checker.tla.mismatch import mismatch
@@ -41,6 +40,7 @@ from checker.trace.load import Traces
 from checker.trace.manifest import GENERATED_MODULE, Manifest
 from checker.trace.pack import PackedTrace, Packer, Record
 from checker.trace.states import State, Symbols
+from checker.verdict.scope import Detail, Release
 
 BATCH_EVENTS_MAX: Final = 100_000
 """The target for the maximum number of events in one run of TLC. Larger batches cost memory and save no time."""

@@ -18,7 +18,6 @@ from checker.replay.replay import Replay
 from checker.replay.variation.changes import Change, Sampling
 from checker.replay.variation.engine import Engine
 from checker.replay.variation.replays import RunSubject
-from checker.scope import Unconstrained
 from checker.tla import expression as ex
 from checker.tla.expression import Expression, Kind
 from checker.tla.tla_source import Source
@@ -26,6 +25,7 @@ from checker.trace.load import COMMON_FIELDS, Traces
 from checker.trace.manifest import EventKind, Manifest
 from checker.trace.mapping import lookup
 from checker.trace.omissions import resembles
+from checker.verdict.scope import Unconstrained
 
 EventField = tuple[str, str]
 """A pair of an event kind and one of its fields. The field is a name, or a path such as `message.term`."""

@@ -15,7 +15,7 @@ from checker.operations import History
 from checker.report.evidence import Evidence, gather
 from checker.report.page import as_html
 from checker.report.summary import as_junit, as_text, echo_verdict
-from checker.untrusted import replace_file, require_regular_files
+from checker.support.untrusted import replace_file, require_regular_files
 from checker.verdict import VERDICT_FILE, Verdict
 
 __all__ = [

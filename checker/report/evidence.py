@@ -14,7 +14,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.operations import HISTORY_FILE, History, read_history
-from checker.run_file import RunFile
+from checker.run.run_file import RunFile
 from checker.trace.load import is_trace_folder
 
 SAMPLED_EVENTS_MAX: Final = 1500

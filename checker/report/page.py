@@ -11,7 +11,7 @@ from checker.replay.coverage import ALL
 from checker.report import explorer, performance, sequence, summary
 from checker.report.evidence import Evidence
 from checker.report.timeline import Timeline, interval
-from checker.terminal import one_line
+from checker.support.terminal import one_line
 from checker.verdict import RUN, TRACE, Verdict
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ from textwrap import wrap
 from typing import Final
 
 from checker.report.picture import Dot, Label, Line, Picture, Rect
-from checker.scope import counted
-from checker.terminal import one_line
+from checker.support.terminal import one_line
 from checker.verdict import DiagramRow, Finding
+from checker.verdict.scope import counted
 
 WIDTH: Final = 1120
 LANE_WIDTH_MIN: Final = 76

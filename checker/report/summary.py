@@ -11,14 +11,12 @@ from xml.etree import ElementTree
 from msgspec.structs import replace
 
 from checker.history.catalog import describe
-from checker.identity import NOT_RECOVERED
 from checker.operations import Fault, History, Operation, describe_outcomes
 from checker.replay.coverage import ALL
 from checker.report import sequence
 from checker.report.timeline import caller, faults_during, interval
-from checker.run_file import RunFile
-from checker.scope import counted
-from checker.terminal import Terminal, printable
+from checker.run.run_file import RunFile
+from checker.support.terminal import Terminal, printable
 from checker.verdict import (
     COMPATIBILITY,
     HISTORY,
@@ -32,6 +30,8 @@ from checker.verdict import (
     Status,
     Verdict,
 )
+from checker.verdict.identity import NOT_RECOVERED
+from checker.verdict.scope import counted
 
 LISTED_MAX: Final = 50  # anomalies of one check
 ERROR_GROUPS_MAX: Final = 6

@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 from checker.cli.main import app
 from checker.replay.explain import NOT_A_STEP
 from checker.report import write_reports
+from checker.tests.access import event_of, refusals_of
 from checker.tests.conftest import TOY, LockRun
-from checker.tests.support import event_of, refusals_of
 from checker.verdict import Anomaly, Check, Verdict, recorded_verdict
 from checker.verify import Options, verify
 

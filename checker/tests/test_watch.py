@@ -14,9 +14,9 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from checker import signals
 from checker.cli import watch
 from checker.errors import CannotCheck
+from checker.support import signals
 from checker.tla import tlc
 
 EXAMPLE = Path(__file__).parents[2] / "examples/trace-module"

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from checker.dask_cluster import DaskCluster, RemoteCall
 from checker.errors import CannotCheck
+from checker.support.dask_cluster import DaskCluster, RemoteCall
 from checker.tla import installation, tlc
 from checker.tla.libraries import module_texts
 

@@ -25,9 +25,9 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.text import read_json
+from checker.support.text import read_json
+from checker.support.untrusted import require_format
 from checker.tla.user_cache import user_cache
-from checker.untrusted import require_format
 
 API_URL: Final = "https://api.github.com"
 TOKEN_VARIABLE: Final = "GITHUB_TOKEN"

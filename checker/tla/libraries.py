@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.resources import package_directory
-from checker.text import read_text
+from checker.support.resources import package_directory
+from checker.support.text import read_text
 
-COMMUNITY: Final = package_directory("checker") / "community"
+COMMUNITY: Final = package_directory("checker") / "tla" / "community"
 """The folder with our substitutes for the most used operators of the TLA+ Community Modules. It is searched last."""
 _IMPORTS: Final = re.compile(r"\b(?:EXTENDS|INSTANCE)\s+(\w+(?:\s*,\s*\w+)*)")
 _IN_CODE: Final = re.compile(r'\(\*|\\\*.*|(?P<string>"(?:[^"\\\n]|\\.)*")')

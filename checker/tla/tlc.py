@@ -26,9 +26,8 @@ from weakref import WeakSet
 import xxhash
 
 from checker.errors import CannotCheck
-from checker.scope import Release
-from checker.signals import INTERRUPTED
-from checker.text import read_text
+from checker.support.signals import INTERRUPTED
+from checker.support.text import read_text
 from checker.tla import (
     class_archive,
     features,
@@ -47,6 +46,7 @@ from checker.tla.java_isolation import isolation_options, java_environment
 from checker.tla.libraries import COMMUNITY, has_foreign_encoding, module_texts, write_modules
 from checker.tla.resident import ResidentTlc
 from checker.tla.user_cache import user_cache
+from checker.verdict.scope import Release
 
 JAR_VARIABLE = "TLA2TOOLS_JAR"
 COMMUNITY_JARS: Final = ("CommunityModules-deps.jar", "CommunityModules.jar")

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple, NoReturn
 
 from checker.errors import CannotCheck
-from checker.text import NESTING_MAX, read_text
+from checker.support.text import NESTING_MAX, read_text
 from checker.tla.expression import Level
 
 _SINGLE: Final = (

@@ -13,9 +13,9 @@ from typing import Any, Final, Self
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.support.untrusted import require_format
 from checker.tla.tla_value import Shape
 from checker.trace.states import State, with_nodes
-from checker.untrusted import require_format
 
 CHECKPOINT_FORMAT: Final = 2
 """The format number of a checkpoint's file, which `ReplayCheckpoint` defines."""

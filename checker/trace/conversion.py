@@ -11,7 +11,7 @@ from types import ModuleType
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.text import read_text, require_shallow
+from checker.support.text import read_text, require_shallow
 from checker.trace.log_formats import Record
 
 

@@ -21,12 +21,12 @@ from typing import Any, Final, Protocol, TypeVar, cast
 import msgspec
 
 from checker.errors import CannotCheck, Incompatible
-from checker.text import LINE_CHARS_MAX
+from checker.support.text import LINE_CHARS_MAX
+from checker.support.untrusted import read_json
 from checker.trace.intervals import Intervals
 from checker.trace.manifest import Manifest
 from checker.trace.mapping import FLAG, Field, extract
 from checker.trace.states import State
-from checker.untrusted import read_json
 
 NO_KEY: Final = -1
 EVERY_KEY: Final = -2

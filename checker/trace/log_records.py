@@ -15,7 +15,7 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.operations import history_lines, parse_history
-from checker.text import read_lines, require_shallow
+from checker.support.text import read_lines, require_shallow
 from checker.trace import otlp
 from checker.trace.log_formats import Json, Logfmt, Record, Times, after_truncation, format_of
 from checker.trace.log_prefixes import PREFIXES

@@ -20,7 +20,7 @@ from msgspec import UNSET
 
 from checker.errors import CannotCheck
 from checker.operations import HISTORY_FILE
-from checker.text import read_lines
+from checker.support.text import read_lines
 from checker.tla.literals import INTEGER_MAX, from_text
 from checker.trace.clocks import Instant, read_clocks
 from checker.trace.conversion import converted

@@ -19,8 +19,7 @@ from typing import Any, Final, Literal, cast, get_args, get_origin
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.scope import Release, Scope, SpecScope
-from checker.text import TOML_CHARS_MAX, read_text, read_toml
+from checker.support.text import TOML_CHARS_MAX, read_text, read_toml
 from checker.tla import tlc_config
 from checker.trace import spec_files
 from checker.trace.log_section import Log
@@ -37,6 +36,7 @@ from checker.trace.mapping import (
     Where,
 )
 from checker.trace.slots import HashName
+from checker.verdict.scope import Release, Scope, SpecScope
 
 DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node", "value"]
 ParamDefault = Literal["all", "first", "majority", "none"]

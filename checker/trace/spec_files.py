@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from checker.errors import CannotCheck
-from checker.text import read_text
+from checker.support.text import read_text
 from checker.tla import pluscal, tlc_config
 from checker.tla.libraries import dependencies, module_texts
 from checker.trace.mapping import Spec

@@ -12,8 +12,7 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.progress import Notify
-from checker.scope import Detail, Inputs, Scope, counted
+from checker.support.progress import Notify
 from checker.tla import tlc
 from checker.trace_module.checkpoints import saving
 from checker.trace_module.coverage import ActionCounter
@@ -24,6 +23,7 @@ from checker.trace_module.near_misses import compare_names, require_whole_runs
 from checker.trace_module.refusal import explain, reasons_of
 from checker.trace_module.search import Additions, Outcome, has_failed_in_reason, outcome_of, run_tlc
 from checker.verdict import TRACE, Check, ReplayDetails, Verdict
+from checker.verdict.scope import Detail, Inputs, Scope, counted
 from checker.verify import Options
 
 COMBINED_S: Final = 60.0

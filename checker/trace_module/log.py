@@ -14,8 +14,8 @@ from typing import Any, Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.terminal import one_line
-from checker.text import read_lines, read_text, require_shallow
+from checker.support.terminal import one_line
+from checker.support.text import read_lines, read_text, require_shallow
 from checker.tla.literals import INTEGER_MAX
 from checker.tla.serialized import serialize
 

@@ -8,7 +8,6 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.scope import SpecScope
 from checker.tla import expression as ex
 from checker.tla import sany, serialized, temporal, tla_source, tlc_config
 from checker.tla.actions import Replacements
@@ -27,6 +26,7 @@ from checker.trace_module.inputs import (
     without_exits,
 )
 from checker.trace_module.position import Position, find_position, levels_in
+from checker.verdict.scope import SpecScope
 
 _ONE: Final = Expression(Kind.NUMBER, "1")
 _UNSUPPORTED: Final = ("_PERIODIC", "_POSSIBLE", "_RL_REWARD")

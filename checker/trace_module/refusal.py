@@ -19,7 +19,7 @@ from checker.replay import path, probe
 from checker.replay.evaluate import EVENTS_BEFORE, VISITED_MAX, Evaluated
 from checker.replay.explain import NOT_A_STEP, RAW_CHARACTERS_MAX, condition_lines, titled
 from checker.replay.reasons import Reasons
-from checker.terminal import one_line
+from checker.support.terminal import one_line
 from checker.tla import expression as ex
 from checker.tla import temporal, tla_source, tla_value, tlc_config
 from checker.tla.expression import Expression, Kind, canonical

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from checker.errors import CannotCheck
-from checker.resources import specs
+from checker.support.resources import specs
 from ci.proof import tlapm
 from ci.proof.checks import ProofChecker
 from ci.proof.sources import RECORD, Proofs

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.modelcheck.model import SpecMutant, changed_module
+from checker.specs.modelcheck.model import SpecMutant, changed_module
 from checker.tla.libraries import write_modules
 from ci.proof.sources import Lemma, ProofRun, Proofs
 from ci.proof.tlapm import DEFAULT_TIMEOUT_S, WHERE_TO_GET, Obligation, Tlapm

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.modelcheck.model import SpecMutant, module_folders, read_suite
-from checker.modelcheck.results import digest_of
+from checker.specs.modelcheck.model import SpecMutant, module_folders, read_suite
+from checker.specs.modelcheck.results import digest_of
 from checker.tla.libraries import dependencies, module_texts, without_comments
 
 STANDARD_MODULES: Final = Path(__file__).with_name("modules")

@@ -117,7 +117,7 @@ def search_system(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Se
     """
     with _importing():
         from checker.errors import CannotCheck
-        from checker.known import read_known
+        from checker.verdict.known import read_known
         from tracegen.core.errors import HarnessError
         from tracegen.search.engine import INTERRUPTED, Limits, Search
         from tracegen.search.strategy import SearchSpace

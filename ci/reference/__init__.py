@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from checker.modelcheck.results import results_page
+from checker.specs.modelcheck.results import results_page
 from checker.trace import manifest
 from ci.reference import (
     admin,

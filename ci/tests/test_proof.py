@@ -11,8 +11,8 @@ from typing import Final
 import pytest
 
 from checker.errors import CannotCheck
-from checker.modelcheck.model import read_suite
-from checker.resources import specs
+from checker.specs.modelcheck.model import read_suite
+from checker.support.resources import specs
 from ci.proof import tlapm
 from ci.proof.checks import ProofChecker
 from ci.proof.sources import Proofs

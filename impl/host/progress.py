@@ -1,7 +1,7 @@
 """Shows the progress of an `amberio` command on standard error.
 
 A terminal gets one line that is updated in place, and any other stream gets a new line every few seconds. The format is
-that of `checker/progress.py`, which the server must not import.
+that of `checker/support/progress.py`, which the server must not import.
 """
 
 import os

@@ -15,7 +15,7 @@ from urllib.request import urlopen
 import pytest
 import yaml
 
-from checker.tests.support import verdict_with
+from checker.tests.access import verdict_with
 from integration.support.cluster import running
 from integration.support.logged import Logged
 from integration.support.packages import ROOT, need

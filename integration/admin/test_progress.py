@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.progress import Progress
+from checker.support.progress import Progress
 from impl.host.progress import progress
 
 TIMEOUT_S = 60.0
@@ -48,7 +48,7 @@ def test_the_innermost_step_is_repeated_while_it_blocks(
 ) -> None:
     monkeypatch.setenv("TERM", "xterm")
     for name in ("TICK_S", "LOG_EVERY_S", "REPEAT_EVERY_S"):
-        monkeypatch.setattr(f"checker.progress.{name}", 0.01)
+        monkeypatch.setattr(f"checker.support.progress.{name}", 0.01)
     for name in ("TICK_S", "LOG_EVERY_S", "FIRST_LOG_S"):
         monkeypatch.setattr(f"impl.host.progress.{name}", 0.01)
     with standard_error(*(pty.openpty() if is_terminal else os.pipe())) as reader, step("outer"):

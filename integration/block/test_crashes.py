@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from checker.history.amberio.model import VOLUME_GUARANTEES
-from checker.history.blocks import Guarantee, find_anomalies
+from checker.systems.amberio.model import VOLUME_GUARANTEES
+from checker.systems.blocks import Guarantee, find_anomalies
 from checker.verify import Options, verify
 from integration.block.nodes import BlockNodes
 from integration.support.cluster import running

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.resources import spec_file
+from checker.support.resources import spec_file
 from checker.verify import Options, verify
 from impl.base import metrics
 from impl.tests.moved import assert_moved

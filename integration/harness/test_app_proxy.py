@@ -7,8 +7,8 @@ import boto3
 import pytest
 from botocore.credentials import Credentials
 
-from checker.bucket.log import BucketLog
-from checker.bucket.replay import check_logs
+from checker.systems.bucket.log import BucketLog
+from checker.systems.bucket.replay import check_logs
 from checker.tla import tlc
 from integration.support.moto_server import running
 from tracegen.backends.s3.effects import delete_half

@@ -20,10 +20,10 @@ from typer.testing import CliRunner
 
 import checker.cli.main
 import tracegen.cli.main
-from checker import dask_cluster
-from checker.dask_cluster import RemoteCall, connect
 from checker.errors import CannotCheck
 from checker.replay import replay
+from checker.support import dask_cluster
+from checker.support.dask_cluster import RemoteCall, connect
 from checker.tests.conftest import LockRun
 from integration.harness.dask_cluster import STOP_S, Farm, farm
 from integration.support.cluster import wait_until

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker.provenance.copies import snapshot_of
-from checker.resources import release, spec_file
-from checker.run_file import RUN_FORMAT, RunFile
-from checker.tests.provenance.old_runs import COMMITS, contents, unpack
+from checker.run.provenance.copies import snapshot_of
+from checker.run.run_file import RUN_FORMAT, RunFile
+from checker.support.resources import release, spec_file
+from checker.tests.run.provenance.old_runs import COMMITS, contents, unpack
 from checker.verdict import read_verdict
 from integration.stability.commits import Commit
 from tracegen.amberio import MANIFEST_NAME

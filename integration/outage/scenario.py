@@ -17,9 +17,9 @@ from typing import Final, TypeVar
 from botocore.credentials import Credentials
 
 from checker.history import TracedRun
-from checker.history.amberio import claims
 from checker.operations import Operation
-from checker.resources import spec_file
+from checker.support.resources import spec_file
+from checker.systems.amberio import claims
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import read_traces
 from checker.verdict import Verdict

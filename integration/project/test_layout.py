@@ -77,7 +77,7 @@ def test_every_metric_is_a_row_of_the_table() -> None:
 LOSSY_DECODING = re.compile(r"""(errors=|["'](utf|latin|ascii)[\w-]*["'], )["'](replace|ignore)["']""")
 CUT_AT_A_BYTE = re.compile(r"""\.encode\(\)\[:[^]]*]\.decode\(errors="ignore"\)""")
 OWN_DECODING = re.compile(r"webencodings|yaml\.\w*load|toml(lib)?\.(loads?|decode)\(.*read_(text|bytes)\(")
-READERS = ("checker/text.py", "impl/base/text.py", "impl/config/yaml_reader.py")
+READERS = ("checker/support/text.py", "impl/base/text.py", "impl/config/yaml_reader.py")
 
 
 def test_no_character_is_replaced_and_only_the_readers_parse_yaml_and_toml_files() -> None:

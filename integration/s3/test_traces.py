@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.history.amberio.model import find_anomalies
+from checker.systems.amberio.model import find_anomalies
 from checker.trace.load import load
 from integration.support.runs import history, verified
 from integration.traces.recombination import MANIFEST, run_of_processes, run_of_simulator

@@ -15,7 +15,7 @@ from typing import Final
 
 import pytest
 
-from checker.resources import package_directory
+from checker.support.resources import package_directory
 from integration.simulation.scripted import simulated
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.scripting import expect

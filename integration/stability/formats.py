@@ -23,7 +23,8 @@ import apsw
 import msgspec
 from msgspec import inspect
 
-from checker import operations, run_file, verdict
+from checker import operations, verdict
+from checker.run import run_file
 from checker.trace import checkpoint as replay_checkpoint
 from impl.cluster import wire
 from impl.cluster.registry import embedded

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 
 import msgspec
 
-from checker.history.blocks import BlockRequest
+from checker.systems.blocks import BlockRequest
 from integration.stability.sites import Site
 from integration.support.cluster import Reply
 from tracegen.systems.block.load import DeviceError

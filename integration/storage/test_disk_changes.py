@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from checker.resources import spec_file
+from checker.support.resources import spec_file
 from checker.verify import Options, verify
 from impl.storage.tests.test_disk_failures import _mount
 from integration.support import moto_server

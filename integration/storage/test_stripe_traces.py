@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import pytest
 
-from checker.resources import specs
+from checker.support.resources import specs
 from checker.verify import Options, verify
 
 Event = dict[str, Any]

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.systems.amberio.operations import ObjectOperation, read_operations
 from checker.verdict import Verdict
 from integration.traces.recombination import BIN, ROOT
 from tracegen.core.run_paths import RunPaths

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from checker.modelcheck.weaken import weaken
+from checker.specs.modelcheck.weaken import weaken
 from integration.traces.corruptions import SHORT, corpus
 from integration.traces.forgeries import CLUSTER, forgeries
 from integration.traces.healing_forgeries import healing_forgeries

@@ -23,9 +23,9 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.history import HISTORY_FILE, TracedRun
-from checker.history.amberio.model import Generations
-from checker.history.amberio.traced import DECIDED
-from checker.tests.support import read_fields, refusals_of, write_fields
+from checker.systems.amberio.model import Generations
+from checker.systems.amberio.traced import DECIDED
+from checker.tests.access import read_fields, refusals_of, write_fields
 from checker.trace.behaviours import by_key
 from checker.trace.causes import CauseRules
 from checker.trace.load import load

@@ -14,9 +14,9 @@ from typing import Final
 import pytest
 
 from checker.audit.manifests import audit_runs
+from checker.replay.session import Session
 from checker.replay.variation.gaps import read_waivers
-from checker.resources import specs
-from checker.session import Session
+from checker.support.resources import specs
 from checker.verify import Options
 from integration.traces.forgeries import CLUSTER
 from integration.traces.healing_traces import healing_traces

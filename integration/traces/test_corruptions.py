@@ -16,8 +16,8 @@ import pytest
 
 from checker.replay.driver import source_of
 from checker.replay.explain import NOT_A_STEP
-from checker.resources import specs
-from checker.tests.support import event_of, refusals_of
+from checker.support.resources import specs
+from checker.tests.access import event_of, refusals_of
 from checker.tla.expression import COMPARISONS, FOR_ALL
 from checker.trace import manifest as manifests
 from checker.trace.load import load

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from checker.modelcheck.weaken import Corpus
-from checker.modelcheck.weakenings import weakenings
-from checker.tests.support import event_of, refusals_of
+from checker.specs.modelcheck.weaken import Corpus
+from checker.specs.modelcheck.weakenings import weakenings
+from checker.tests.access import event_of, refusals_of
 from checker.tla import tlc
 from checker.verify import Options, verify
 from impl.tests import schema

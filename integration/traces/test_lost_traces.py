@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from checker.tests.support import refusals_of
+from checker.tests.access import refusals_of
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 from integration.traces.recombination import OF_A_LOST_DISK

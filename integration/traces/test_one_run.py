@@ -1,6 +1,6 @@
 """Traces and histories must be of the same run: a response counts only if the traces of the node that gave it show it.
 
-The run is simulated, with kills, and checked by `checker/history/amberio/served.py`; every corruption is made in a
+The run is simulated, with kills, and checked by `checker/systems/amberio/served.py`; every corruption is made in a
 copy.
 """
 
@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from checker.errors import CannotCheck
-from checker.history.amberio.model import find_anomalies
-from checker.history.amberio.traced import ResponseEvents
-from checker.tests.support import problems_of, read_fields, witness_ids, write_fields
+from checker.systems.amberio.model import find_anomalies
+from checker.systems.amberio.traced import ResponseEvents
+from checker.tests.access import problems_of, read_fields, witness_ids, write_fields
 from checker.trace.load import load
 from checker.verdict import Anomaly
 from checker.verify import Options, verify

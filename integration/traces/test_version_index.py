@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import pytest
 
-from checker.tests.support import event_of, refusals_of
+from checker.tests.access import event_of, refusals_of
 from checker.verify import Options, verify
 from integration.traces.recombination import Behaviour, write
 from integration.traces.tiering_traces import TraceBuilder

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from checker.modelcheck.weaken import Corpus, read_survivors
-from checker.modelcheck.weakenings import weakenings
-from checker.tests.support import refusals_of
+from checker.specs.modelcheck.weaken import Corpus, read_survivors
+from checker.specs.modelcheck.weakenings import weakenings
+from checker.tests.access import refusals_of
 from checker.tla import tlc
 from checker.verify import Options, verify
 from integration.traces.corpus import SEED

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Final, Self
 from urllib.parse import quote
 
-from checker.progress import Notify
-from checker.resources import package_directory, spec_file
+from checker.support.progress import Notify
+from checker.support.resources import package_directory, spec_file
 from impl.host.birth_stamp import BIRTH_STAMP
 from tracegen.amberio import MANIFEST_NAME
 from tracegen.amberio.cluster.client.retrying import BLOBS

@@ -12,9 +12,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from checker.cli.options import KnownFile, Verbose
 from checker.errors import CannotCheck, unexpected
-from checker.known import KnownFinding, read_known
-from checker.progress import Notify, Progress
+from checker.support.progress import Notify, Progress
 from checker.verdict import Verdict
+from checker.verdict.known import KnownFinding, read_known
 from tracegen.cli.options import CORES, AsJson, Runs, parse_faults, parse_options
 from tracegen.cli.run import exit_with
 from tracegen.cli.s3 import parse_target

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from checker.cli.options import Verbose
-from checker.history.blocks import Guarantee
+from checker.systems.blocks import Guarantee
 from tracegen.cli.options import AsJson, Runs
 from tracegen.cli.run import checked_run, exit_with
 from tracegen.core.errors import HarnessError

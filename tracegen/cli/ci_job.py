@@ -19,9 +19,9 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.report import JUNIT_FILE, as_junit
 from checker.report.summary import NO_NEW_FINDING
-from checker.terminal import echo, printable
+from checker.support.terminal import echo, printable
+from checker.support.untrusted import replace_file, require_no_link
 from checker.tla import installation, tlc
-from checker.untrusted import replace_file, require_no_link
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict, run_check
 
 SUMMARY: Final = "summary.md"

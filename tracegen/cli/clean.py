@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from checker.terminal import echo
+from checker.support.terminal import echo
 from tracegen.backends.docker.engine import IMAGE, connect, engine_errors, left_by, remove, runs_there
 
 

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from checker.errors import CannotCheck
-from checker.text import read_text
+from checker.support.text import read_text
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import OVERLAP_MAX
 

@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from checker.errors import Incompatible
-from checker.progress import Progress
-from checker.terminal import echo
+from checker.support.progress import Progress
+from checker.support.terminal import echo
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.cli.options import (
     Options,

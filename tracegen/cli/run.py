@@ -13,13 +13,13 @@ import typer
 from checker.cli.options import KnownFile, Verbose
 from checker.errors import CannotCheck, unexpected
 from checker.history import read_history
-from checker.known import KnownFinding, read_known
-from checker.progress import Notify, Progress
 from checker.report import echo_verdict
 from checker.report.summary import summary_line
-from checker.run_file import RunFile
-from checker.terminal import echo, echo_json
+from checker.run.run_file import RunFile
+from checker.support.progress import Notify, Progress
+from checker.support.terminal import echo, echo_json
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict
+from checker.verdict.known import KnownFinding, read_known
 from tracegen.cli.options import (
     FILES_HELP,
     OVERLAP_HELP,

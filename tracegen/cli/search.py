@@ -9,10 +9,10 @@ from typing import Annotated, Any, Final
 import typer
 
 from checker.cli.options import KnownFile
-from checker.known import read_known
-from checker.progress import Progress
-from checker.scope import counted
-from checker.terminal import echo, echo_json
+from checker.support.progress import Progress
+from checker.support.terminal import echo, echo_json
+from checker.verdict.known import read_known
+from checker.verdict.scope import counted
 from tracegen.cli.options import (
     FILES_HELP,
     OVERLAP_HELP,

@@ -8,10 +8,10 @@ from typing import Annotated
 
 import typer
 
-from checker.progress import Progress
-from checker.provenance.choice import require_this_release
 from checker.report.summary import summary_line
-from checker.terminal import echo
+from checker.run.provenance.choice import require_this_release
+from checker.support.progress import Progress
+from checker.support.terminal import echo
 from tracegen.cli.options import Options, SystemName, Trusted, parse_options
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from checker.signals import stop_signals
+from checker.support.signals import stop_signals
 from tracegen.core.errors import HarnessError, NotRecovered
 
 T = TypeVar("T")

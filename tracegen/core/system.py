@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
 from checker.history import Operation
-from checker.progress import Notify
+from checker.support.progress import Notify
 from tracegen.core.calling import call
 from tracegen.core.cluster import Cluster, ControlledOrigin, ExistingObject, PluginCluster, Upgrades
 from tracegen.core.control import Control

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from checker.history import Fault
-from checker.progress import Notify
+from checker.support.progress import Notify
 from checker.verdict import Verdict
 from tracegen.core.cluster import Cluster, ExistingObject, PluginCluster, all_started
 from tracegen.core.errors import NotReady

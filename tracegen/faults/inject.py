@@ -11,7 +11,7 @@ from typing import Any, Final, cast
 from msgspec.structs import replace
 
 from checker.history import Fault
-from checker.progress import Notify
+from checker.support.progress import Notify
 from tracegen.core.calling import call
 from tracegen.core.cluster import Cluster, PluginCluster
 from tracegen.core.control import Control

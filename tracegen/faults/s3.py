@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from checker.bucket.log import Reply, Request
+from checker.systems.bucket.log import Reply, Request
 
 Effect = (
     Literal["hold", "pause", "kill", "error", "reset", "timeout", "late", "conflict", "abort"]

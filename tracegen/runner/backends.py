@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from checker.progress import Notify
+from checker.support.progress import Notify
 from tracegen.backends.cluster import RealCluster, RemoteCluster
 from tracegen.backends.docker.cluster import DockerCluster, FilteredCluster, MachineCluster
 from tracegen.backends.process import ProcessCluster

@@ -16,12 +16,12 @@ from checker import verify as in_process
 from checker.errors import CannotCheck
 from checker.history import check_history, find_model, read_history
 from checker.history.catalog import FILE_SUFFIXES
-from checker.known import KnownFinding, tolerating
-from checker.provenance.choice import WhichSpecs
+from checker.replay.session import Session
 from checker.report import rechecked_folder, write_reports
-from checker.scope import Detail
-from checker.session import Session
+from checker.run.provenance.choice import WhichSpecs
 from checker.verdict import RUN, TRACE, Check, Setup, Verdict, run_check
+from checker.verdict.known import KnownFinding, tolerating
+from checker.verdict.scope import Detail
 from tracegen.core.calling import call
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted, redacted_verdict

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import msgspec
 
+from checker.support.untrusted import replace_file
 from checker.trace import manifest as manifests
-from checker.untrusted import replace_file
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node, System

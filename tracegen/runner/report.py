@@ -11,8 +11,8 @@ import msgspec
 from checker.history import Fault, History
 from checker.operations import describe_outcomes
 from checker.report.summary import summary_line
-from checker.run_file import require_known_formats
-from checker.scope import counted
+from checker.run.run_file import require_known_formats
+from checker.verdict.scope import counted
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths

@@ -14,13 +14,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from checker.identity import NOT_RECOVERED
-from checker.known import KnownFinding
-from checker.progress import Notify
-from checker.provenance.copies import write_run_file
-from checker.scope import counted
-from checker.session import Session
+from checker.replay.session import Session
+from checker.run.provenance.copies import write_run_file
+from checker.support.progress import Notify
 from checker.verdict import Verdict
+from checker.verdict.identity import NOT_RECOVERED
+from checker.verdict.known import KnownFinding
+from checker.verdict.scope import counted
 from tracegen.clients.generators import chosen_generator
 from tracegen.clients.load import ClientWorkload
 from tracegen.core.calling import call, together

@@ -6,8 +6,8 @@ from os.path import relpath
 from pathlib import Path
 from typing import Final, TypeVar
 
-from checker import text
 from checker.errors import CannotCheck
+from checker.support import text
 from tracegen.core.errors import ScenarioError
 from tracegen.core.nemesis import ANY_EVENT
 from tracegen.core.reading import TableReader

@@ -13,8 +13,8 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from checker.identity import Identity
 from checker.verdict import Verdict, run_check
+from checker.verdict.identity import Identity
 from tracegen.clients.generators import chosen_generator
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import Capability

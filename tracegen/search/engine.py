@@ -16,8 +16,8 @@ from math import inf
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from checker.progress import Notify
-from checker.signals import stop_signals
+from checker.support.progress import Notify
+from checker.support.signals import stop_signals
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.search.drawing import DrawnScenarios

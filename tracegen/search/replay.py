@@ -10,9 +10,9 @@ from pathlib import Path
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.progress import Notify
-from checker.provenance.choice import require_this_release
-from checker.run_file import RunFile, require_known_formats
+from checker.run.provenance.choice import require_this_release
+from checker.run.run_file import RunFile, require_known_formats
+from checker.support.progress import Notify
 from checker.verdict import Verdict, read_verdict
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted

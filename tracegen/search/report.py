@@ -9,14 +9,14 @@ from typing import Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from checker.identity import Identity, gist
 from checker.replay.coverage import ALL, never_taken
 from checker.report import JUNIT_FILE, REPORT_FILE, as_junit
 from checker.report.summary import heading, known_clause, summary_line
-from checker.scope import GUESSED, Scope, counted
-from checker.terminal import printable
-from checker.untrusted import replace_file
+from checker.support.terminal import printable
+from checker.support.untrusted import replace_file
 from checker.verdict import TRACE, Anomaly, Check, KnownAnomalies, Status, Verdict
+from checker.verdict.identity import Identity, gist
+from checker.verdict.scope import GUESSED, Scope, counted
 from tracegen.search.strategy import ChangeCoverage, Outcome, Result
 
 K = TypeVar("K")

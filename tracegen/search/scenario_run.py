@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.known import KnownFinding
-from checker.session import Session
+from checker.replay.session import Session
 from checker.verdict import RUN, Verdict
+from checker.verdict.known import KnownFinding
 from tracegen.backends.spawning import die_with_parent
 from tracegen.core.calling import describe, run_interruptibly
 from tracegen.core.errors import HarnessError, RunAborted

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
-from checker.identity import Identity
-from checker.known import KnownFinding
-from checker.scope import counted
 from checker.verdict import Verdict
+from checker.verdict.identity import Identity
+from checker.verdict.known import KnownFinding
+from checker.verdict.scope import counted
 from tracegen.search.workers import Job
 
 Result = Literal["accepted", "known", "refused", "inadequate", "unchecked"]

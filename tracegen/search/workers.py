@@ -17,8 +17,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from checker.dask_cluster import RemoteCall, connect
 from checker.errors import CannotCheck
+from checker.support.dask_cluster import RemoteCall, connect
 from tracegen.backends.child import Child, call_in_child
 from tracegen.core.errors import HarnessError
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
-from checker.resources import package_directory
+from checker.support.resources import package_directory
 from tracegen.core.calling import describe
 from tracegen.core.errors import HarnessError, ScenarioError
 from tracegen.core.nemesis import GLOB_REMEDY, Capability, is_data_glob

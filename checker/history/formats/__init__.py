@@ -16,7 +16,7 @@ from checker.errors import CannotCheck
 from checker.history.formats import events, jepsen
 from checker.history.model import Model
 from checker.operations import HISTORY_FILE, History, history_lines, parse_history
-from checker.text import require_shallow
+from checker.support.text import require_shallow
 
 JEPSEN_FILE: Final = "history.edn"
 BEGINNING_CHARS: Final = 64 * 1024

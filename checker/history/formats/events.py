@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple
 
-from checker.text import NESTING_MAX
+from checker.support.text import NESTING_MAX
 
 _TYPES: Final = "invoke|ok|fail|info"
 _JSON: Final = re.compile(rf'\s*\[\s*\{{\s*"|\s*\{{\s*".*"type"\s*:\s*"(?:{_TYPES})"')

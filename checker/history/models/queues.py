@@ -14,8 +14,8 @@ from checker.errors import CannotCheck
 from checker.history.model import Model, Signature, Value
 from checker.history.models.rules import Highest, bad_origin, inversions, successful, unique_writes
 from checker.operations import Operation, brief
-from checker.scope import counted
 from checker.verdict import Anomaly
+from checker.verdict.scope import counted
 
 
 class AtLeastOnceQueue(Model):

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from checker.errors import CannotCheck
-from checker.progress import Notify
 from checker.replay.variation.changes import Change, Changes, Trial, Variant
 from checker.replay.variation.gaps import Findings
+from checker.support.progress import Notify
 
 
 class Result(enum.Enum):

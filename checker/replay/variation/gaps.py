@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.scope import counted
-from checker.text import read_toml
+from checker.support.text import read_toml
 from checker.verdict import Anomaly, Check
+from checker.verdict.scope import counted
 
 AUDIT: Final = "audit"
 PROMISE: Final = (

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from checker.history.amberio.operations import ObjectOperation
 from checker.operations import describe_outcomes
+from checker.systems.amberio.operations import ObjectOperation
 
 
 def test_expected_refusals_are_counted_apart_from_errors() -> None:

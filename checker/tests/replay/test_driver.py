@@ -6,9 +6,9 @@ import pytest
 
 from checker.report.evidence import gather
 from checker.report.page import as_html
+from checker.tests.access import event_of, refusals_of
 from checker.tests.conftest import LockRun
 from checker.tests.relay_logs import RELAY, UNSPLIT, Line, line, write_log, write_manifest
-from checker.tests.support import event_of, refusals_of
 from checker.verdict import Anomaly, Conjunct, Verdict
 from checker.verify import Options, verify
 

@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import pytest
 
+from checker.tests.access import event_of, refusals_of
 from checker.tests.relay_logs import Line, write_log
-from checker.tests.support import event_of, refusals_of
 from checker.tla.cluster_tlc import ClusterTlc
 from checker.verdict import Verdict
 from checker.verify import Options, verify

@@ -9,8 +9,8 @@ from typer.testing import CliRunner
 
 from checker.cli.main import app
 from checker.replay.path import Moment, paths, state_changes
+from checker.tests.access import event_of, refusals_of
 from checker.tests.replay.test_search import FETCHES, checked, log, prepared
-from checker.tests.support import event_of, refusals_of
 from checker.tests.trace_module.test_trace_module import COUNTS, check, module_with, values
 from checker.tla import tla_value
 from checker.tla.marks import Mark

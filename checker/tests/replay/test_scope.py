@@ -12,14 +12,14 @@ from typer.testing import CliRunner
 
 from checker.cli.main import app
 from checker.replay.driver import driver_of
-from checker.scope import Scope, Unconstrained
+from checker.tests.access import event_of, parsed, refusals_of
 from checker.tests.conftest import LockRun
 from checker.tests.relay_logs import write_log
-from checker.tests.support import event_of, parsed, refusals_of
 from checker.tla import temporal, tla_source, tlc
 from checker.trace import manifest as manifests
 from checker.trace.mapping import Field, extract
 from checker.verdict import Verdict
+from checker.verdict.scope import Scope, Unconstrained
 from checker.verify import Options, verify
 
 MODULES = {

@@ -8,8 +8,8 @@ from typing import NamedTuple
 import pytest
 
 from checker.audit.manifests import audit_runs
+from checker.tests.access import event_of, refusals_of
 from checker.tests.relay_logs import Line, write_log
-from checker.tests.support import event_of, refusals_of
 from checker.tests.timed_logs import Timing, must_precede
 from checker.verdict import Verdict
 from checker.verify import Options, verify

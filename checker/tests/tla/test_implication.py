@@ -4,7 +4,7 @@ from functools import cache
 
 import pytest
 
-from checker.tests.support import parsed
+from checker.tests.access import parsed
 from checker.tla.actions import calls, free_actions, named_actions
 from checker.tla.expression import Expression
 from checker.tla.implication import Goal

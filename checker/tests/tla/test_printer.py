@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.resources import specs
+from checker.support.resources import specs
 from checker.tla import tla_source, tlc
 from checker.tla.expression import canonical
 from checker.tla.libraries import dependencies, module_texts

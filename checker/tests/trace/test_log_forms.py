@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from checker.errors import CannotCheck
-from checker.provenance.copies import snapshot_of
+from checker.run.provenance.copies import snapshot_of
 from checker.trace import manifest as manifests
 from checker.trace.load import Traces
 from checker.trace.log_files import LogFile

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from checker.errors import CannotCheck
 from checker.replay.driver import driver_of
+from checker.tests.access import event_of, refusals_of
 from checker.tests.relay_logs import RELAY, UNSPLIT, Line, line, write_log, write_manifest
-from checker.tests.support import event_of, refusals_of
 from checker.tla.literals import corrupted, literal
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, read_traces

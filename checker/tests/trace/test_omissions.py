@@ -14,12 +14,12 @@ from checker.errors import CannotCheck
 from checker.replay.driver import driver_of
 from checker.replay.unconstrained import renamed_fields
 from checker.report import as_junit, as_text, write_reports
-from checker.scope import Inputs
 from checker.tests.conftest import LockRun
 from checker.trace import manifest as manifests
 from checker.trace import omissions
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.verdict import Verdict, read_verdict
+from checker.verdict.scope import Inputs
 from checker.verify import Options, verify
 
 LOCK = r"""---- MODULE Lock ----

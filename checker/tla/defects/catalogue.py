@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from checker.scope import Defect
 from checker.tla.defects.class_file import PRIVATE, PUBLIC, STATIC, VOLATILE, Classes, ClassFile
+from checker.verdict.scope import Defect
 
 EXAMPLES: Final = {
     "Defects.tla": r"""---- MODULE Defects ----

@@ -18,10 +18,10 @@ import xxhash
 from msgspec.structs import replace
 
 from checker.errors import CannotCheck
-from checker.scope import Release
 from checker.tla.defects.catalogue import EXAMPLES, KNOWN, SUCCESS, Known
 from checker.tla.defects.class_file import Classes, Unfit
 from checker.tla.user_cache import process_cache
+from checker.verdict.scope import Release
 
 _RELEASE, _PATCH = "release.json", "patch.jar"
 _SOURCES: Final = sorted(Path(__file__).parent.glob("*.py"))

@@ -14,8 +14,8 @@ from typing import Any, BinaryIO, Final
 import msgspec
 import typer
 
-from checker.history.amberio.operations import ObjectOperation, OperationKind
-from checker.provenance.copies import write_run_file
+from checker.run.provenance.copies import write_run_file
+from checker.systems.amberio.operations import ObjectOperation, OperationKind
 from impl.protocol.events import SCHEMA
 
 NODES = ("n1", "n2", "n3")

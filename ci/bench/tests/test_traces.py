@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.tests.support import event_of, refusals_of
+from checker.tests.access import event_of, refusals_of
 from checker.verify import Options, verify
 from ci.bench.checking.traces import generate
 

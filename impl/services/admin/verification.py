@@ -174,7 +174,7 @@ async def _check(run: Path, spec: str, nodes: Collection[str], began_ms: int, *o
 
 
 def _summarize(verdict_json: bytes) -> VerificationResult:
-    """Reduce the checker's JSON verdict (checker/verdict.py) to the summary that the console shows."""
+    """Reduce the checker's JSON verdict (checker/verdict/__init__.py) to the summary that the console shows."""
     verdict = msgspec.json.decode(verdict_json)
     unmade: dict[str, Any] = {"observations": 0, "anomalies": []}  # as for the traces of another release
     trace = next((check for check in verdict["checks"] if check["name"] == "trace"), unmade)

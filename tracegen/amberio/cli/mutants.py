@@ -9,8 +9,8 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from checker.progress import Progress
-from checker.terminal import Terminal, echo, echo_json
+from checker.support.progress import Progress
+from checker.support.terminal import Terminal, echo, echo_json
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.mutants.catalogue import Mutant

@@ -10,8 +10,8 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from checker.progress import Progress
-from checker.terminal import Terminal, echo, echo_json
+from checker.support.progress import Progress
+from checker.support.terminal import Terminal, echo, echo_json
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import SCENARIOS, AmberioScenario
 from tracegen.amberio.search.coverage import branches_of, describe, never_reached

@@ -4,9 +4,9 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-from checker.progress import Progress
 from checker.report import as_text
-from checker.terminal import echo
+from checker.support.progress import Progress
+from checker.support.terminal import echo
 from checker.verdict import ACCEPTED, RUN
 from tracegen.amberio.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
 from tracegen.amberio.system import execute_on

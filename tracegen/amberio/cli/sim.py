@@ -9,9 +9,9 @@ import typer
 from msgspec.structs import replace
 from rich.console import Console
 
-from checker.progress import Progress
 from checker.report import as_junit
-from checker.terminal import Terminal, echo, echo_json
+from checker.support.progress import Progress
+from checker.support.terminal import Terminal, echo, echo_json
 from tracegen.amberio.cli.shrink import summary_of
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.mutants.process import call_with

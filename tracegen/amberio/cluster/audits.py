@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from checker.history import Fault
-from checker.history.amberio.operations import ObjectOperation
+from checker.systems.amberio.operations import ObjectOperation
 from checker.trace.slots import in_slots
 
 SLOT_HASH: Final = "xxh3_64"

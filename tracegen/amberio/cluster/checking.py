@@ -14,13 +14,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from checker.errors import CannotCheck
-from checker.history.amberio import claims
-from checker.provenance.choice import WhichSpecs
 from checker.replay.explain import NOT_A_STEP
 from checker.replay.replay import NO_CANARY
-from checker.resources import spec_file
-from checker.run_file import RunFile, earlier_parts
-from checker.session import Session
+from checker.replay.session import Session
+from checker.run.provenance.choice import WhichSpecs
+from checker.run.run_file import RunFile, earlier_parts
+from checker.support.resources import spec_file
+from checker.systems.amberio import claims
 from checker.verdict import COMPATIBILITY, HISTORY, TRACE, Anomaly, Check, Verdict, run_check
 from checker.verify import NOTHING_TO_CHECK, Options, verify
 from tracegen.amberio.cluster.reached import Reached, reached_by_run

@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from checker.resources import spec_file
+from checker.support.resources import spec_file
 from checker.trace import manifest as manifests
 from checker.trace.load import load
 from checker.trace.order import linear_extension

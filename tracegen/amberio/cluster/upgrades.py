@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from checker.resources import package_directory
+from checker.support.resources import package_directory
 from checker.tla.user_cache import process_cache
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender
 from tracegen.amberio.cluster.next_release import make_next

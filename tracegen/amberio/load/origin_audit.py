@@ -18,8 +18,8 @@ from urllib.parse import quote
 
 import msgspec
 
-from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.origin import OriginEvent, OriginKeys
+from checker.systems.amberio.operations import ObjectOperation
+from checker.systems.amberio.origin import OriginEvent, OriginKeys
 from tracegen.amberio.cluster import foreign
 from tracegen.amberio.cluster.client.retrying import Client
 from tracegen.amberio.cluster.origin.records import is_reserved

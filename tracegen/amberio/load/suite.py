@@ -10,8 +10,8 @@ from typing import Final, Protocol
 
 import msgspec
 
-from checker.history.amberio import origin
-from checker.history.amberio.origin import OriginKeys
+from checker.systems.amberio import origin
+from checker.systems.amberio.origin import OriginKeys
 from tracegen.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 from tracegen.amberio.cluster.audits import (
     ReplicaHeads,

@@ -25,8 +25,8 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.resources import package_directory
-from checker.text import read_text, read_toml
+from checker.support.resources import package_directory
+from checker.support.text import read_text, read_toml
 from tracegen.amberio.mutants.definitions import locate
 from tracegen.amberio.mutants.start import NotFoundOnce, offset_of
 from tracegen.core.errors import HarnessError

@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from checker.resources import package_directory, spec_file
+from checker.support.resources import package_directory, spec_file
 from tracegen.amberio import MANIFEST_NAME
 from tracegen.amberio.scenarios import operations
 from tracegen.amberio.scenarios.codes import read_code

@@ -13,7 +13,7 @@ from math import fsum
 from typing import Final, TypeVar
 
 from checker.errors import CannotCheck
-from checker.resources import spec_file
+from checker.support.resources import spec_file
 from checker.trace import manifest
 from tracegen.amberio import MANIFEST_NAME
 from tracegen.amberio.cluster.reached import Reached

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from checker.identity import Identity
+from checker.verdict.identity import Identity
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.core.errors import HarnessError

@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from checker.identity import Identity
-from checker.scope import counted
 from checker.verdict import RUN, Check, KnownAnomalies, Verdict, run_check
+from checker.verdict.identity import Identity
+from checker.verdict.scope import counted
 from tracegen.amberio.cluster.checking import own_cpu_s
 from tracegen.amberio.mutants.catalogue import SOURCES, changes_of
 from tracegen.amberio.mutants.process import first_line, mutants_here

@@ -13,7 +13,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from checker.progress import Notify
+from checker.support.progress import Notify
 from tracegen.amberio.mutants.catalogue import SOURCES, Mutant, SourceChange, write_mutant
 from tracegen.amberio.mutants.operators import GeneratedMutant
 from tracegen.amberio.mutants.probes import MutationProbe, with_probes

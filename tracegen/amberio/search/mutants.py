@@ -18,7 +18,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from checker.progress import Notify
+from checker.support.progress import Notify
 from checker.verdict import Verdict
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.mutants.catalogue import Mutant

@@ -20,7 +20,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from checker.identity import Identity
+from checker.verdict.identity import Identity
 from tracegen.amberio.cluster.checking import FailedRun, own_cpu_s
 from tracegen.amberio.mutants.process import mutants_here
 from tracegen.amberio.scenarios import scenario as scenarios

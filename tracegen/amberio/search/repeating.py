@@ -14,7 +14,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
-from checker.identity import Identity
+from checker.verdict.identity import Identity
 from tracegen.amberio.cluster.checking import FailedRun
 from tracegen.amberio.mutants.process import first_line
 from tracegen.amberio.targets.case import RunResult

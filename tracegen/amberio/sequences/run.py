@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from checker.identity import PROBLEM, gist
 from checker.verdict import Anomaly
+from checker.verdict.identity import PROBLEM, gist
 from tracegen.amberio.cluster.checking import FailedRun, check_run, own_cpu_s
 from tracegen.amberio.model.oracle import Observation
 from tracegen.amberio.model.request import is_read

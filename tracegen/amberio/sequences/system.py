@@ -9,7 +9,7 @@ from typing import Final, Self
 
 import msgspec
 
-from checker.progress import Notify
+from checker.support.progress import Notify
 from checker.verdict import Verdict
 from impl.config.yaml_reader import BadYaml, read_yaml
 from tracegen.amberio.cluster.checking import check_site_claims

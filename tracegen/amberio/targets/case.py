@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from checker.identity import main_line
 from checker.verdict import RUN, Anomaly, Check, Verdict
+from checker.verdict.identity import main_line
 from tracegen.amberio.cluster.checking import HARNESS
 from tracegen.amberio.cluster.reached import Reached
 from tracegen.amberio.scenarios.scenario import AmberioScenario

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from checker.progress import Notify
+from checker.support.progress import Notify
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment
 from tracegen.amberio.cluster.procedures.audited_script import AuditedScript
 from tracegen.amberio.cluster.sim.environment import EPOCH_MS

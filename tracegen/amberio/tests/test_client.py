@@ -7,7 +7,7 @@ from typing import cast
 
 import pytest
 
-from checker.history.amberio.operations import read_operations
+from checker.systems.amberio.operations import read_operations
 from tracegen.amberio.load.workload.api import Api
 from tracegen.amberio.load.workload.client import ObjectClient, Shared
 from tracegen.amberio.load.workload.exchange import Version

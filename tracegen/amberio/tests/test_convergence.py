@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from checker.history.amberio.operations import ObjectOperation
+from checker.systems.amberio.operations import ObjectOperation
 from tracegen.amberio.cluster.audits import IN_HEAD_BYTES_MAX, ReplicaHeads
 
 NODES = ("n1", "n2", "n3")

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.systems.amberio.operations import ObjectOperation, read_operations
 from tracegen.amberio.load.workload.recording import RECENT_WRITES, ObjectRecorder, Window
 from tracegen.core.history import Recorder, RunClock
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.tests.support import refusals_of
+from checker.tests.access import refusals_of
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.generator import extensions
 from tracegen.amberio.search.seeds import run_case

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.history.amberio.operations import read_operations
+from checker.systems.amberio.operations import read_operations
 from tracegen.amberio.cluster.checking import check_run
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS

@@ -2,9 +2,9 @@
 
 import pytest
 
-from checker.history.amberio.operations import ObjectOperation, OperationKind
-from checker.history.amberio.origin import OriginKeys
 from checker.operations import Outcome
+from checker.systems.amberio.operations import ObjectOperation, OperationKind
+from checker.systems.amberio.origin import OriginKeys
 from tracegen.amberio.load.origin_audit import Current, Past, acknowledged_too_early, compare
 from tracegen.amberio.scenarios.scenario import ModeRule, OriginShape
 from tracegen.core.cluster import OriginChange, OriginEntry

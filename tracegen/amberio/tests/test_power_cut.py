@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.tests.support import problems_of, refusals_of
+from checker.tests.access import problems_of, refusals_of
 from checker.verdict import Verdict
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.system import execute_on

@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from checker.history.amberio.operations import OperationKind
+from checker.systems.amberio.operations import OperationKind
 from tracegen.amberio.load.workload.exchange import UNCONDITIONAL, Read, read_headers, read_result
 from tracegen.amberio.load.workload.native import Native
 from tracegen.amberio.load.workload.s3 import S3

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from checker.history import Fault, read_history
-from checker.tests.support import read_fields
+from checker.tests.access import read_fields
 from tracegen.amberio.load.workload import final
 from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.amberio.tests.stub import stub_system

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from checker.history import Fault
-from checker.history.amberio.operations import ObjectOperation
+from checker.systems.amberio.operations import ObjectOperation
 from tracegen.amberio.cluster.audits import noticed
 from tracegen.amberio.scenarios.generator.extensions import HANGING_EVERY, hanging
 from tracegen.amberio.search.seeds import run_case

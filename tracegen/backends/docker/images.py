@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Final
 from packaging.requirements import Requirement
 from uv import find_uv_bin
 
-from checker.progress import Notify
-from checker.resources import package_directory
-from checker.terminal import echo
+from checker.support.progress import Notify
+from checker.support.resources import package_directory
+from checker.support.terminal import echo
 from tracegen.backends.docker.engine import engine_errors
 from tracegen.backends.docker.packages import installed_versions
 from tracegen.core.errors import HarnessError

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from checker.resources import package_directory
+from checker.support.resources import package_directory
 from tracegen.backends.agent import AGENT_PORT
 from tracegen.backends.docker.engine import engine_errors
 from tracegen.core.bandwidth import Channel

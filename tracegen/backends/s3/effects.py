@@ -9,8 +9,8 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import parse_qsl, urlencode
 
-from checker.bucket.log import Request
-from checker.bucket.wire import parse_request
+from checker.systems.bucket.log import Request
+from checker.systems.bucket.wire import parse_request
 from tracegen.backends import origin_responses
 from tracegen.backends.origin_responses import s3_error
 from tracegen.backends.s3.messages import Message, batch_delete, delete_result, empty_page, reply_of

@@ -12,8 +12,8 @@ from xml.sax.saxutils import escape
 
 from defusedxml.ElementTree import fromstring
 
-from checker.bucket.log import Reply, Request
-from checker.bucket.wire import parse_reply
+from checker.systems.bucket.log import Reply, Request
+from checker.systems.bucket.wire import parse_reply
 from tracegen.backends.origin_flaws import StoreRequest
 from tracegen.core.cluster import Response
 

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.identity import Identity
-from checker.progress import Notify
-from checker.untrusted import replace_file, require_regular_files
+from checker.support.progress import Notify
+from checker.support.untrusted import replace_file, require_regular_files
 from checker.verdict import Verdict, read_verdict
+from checker.verdict.identity import Identity
 from tracegen.core.calling import run_interruptibly
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted

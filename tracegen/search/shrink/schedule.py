@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from checker.progress import Notify
+from checker.support.progress import Notify
 from tracegen.core.ddmin import ddmin
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.scenario import Scenario

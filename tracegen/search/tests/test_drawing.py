@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from checker.known import KnownFinding
-from checker.tests.support import verdict_with
+from checker.tests.access import verdict_with
+from checker.verdict.known import KnownFinding
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import Rotation, Scenario
 from tracegen.runner.scenario_file import to_toml

@@ -1,7 +1,7 @@
 """The verdict on a whole search."""
 
-from checker.scope import Scope, SpecScope
 from checker.verdict import TRACE, Check, Verdict
+from checker.verdict.scope import Scope, SpecScope
 from tracegen.search.report import SearchReport
 from tracegen.search.strategy import Outcome
 

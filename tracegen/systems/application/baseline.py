@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from checker.bucket.finding import headline
-from checker.bucket.log import Invoke
+from checker.systems.bucket.finding import headline
+from checker.systems.bucket.log import Invoke
 from tracegen.core.errors import HarnessError
 from tracegen.systems.application.checks import operations_of
 from tracegen.systems.application.naming import kind_of, learn_patterns

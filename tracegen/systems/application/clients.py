@@ -26,7 +26,7 @@ from typing import Any, Final
 import msgspec
 
 from checker.operations import brief
-from checker.progress import Notify
+from checker.support.progress import Notify
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted
 from tracegen.runner.scenario_file import read_toml

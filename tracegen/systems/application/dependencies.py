@@ -18,7 +18,7 @@ from packaging.specifiers import SpecifierSet
 from uv import find_uv_bin
 
 from checker.errors import CannotCheck
-from checker.text import read_text
+from checker.support.text import read_text
 from checker.tla.user_cache import VARIABLE, user_cache
 from tracegen.backends.spawning import die_with_parent
 from tracegen.core.errors import HarnessError

@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from checker.bucket.finding import headline
-from checker.bucket.protocol import PROTOCOL
-from checker.known import KnownFinding
-from checker.progress import Notify
+from checker.support.progress import Notify
+from checker.systems.bucket.finding import headline
+from checker.systems.bucket.protocol import PROTOCOL
 from checker.verdict import Anomaly, Check
+from checker.verdict.known import KnownFinding
 from tracegen.core.calling import together
 from tracegen.core.ddmin import ddmin
 from tracegen.faults.s3 import FAULTS

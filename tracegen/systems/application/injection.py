@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final, Literal, Protocol
 
-from checker.bucket.log import Request
+from checker.systems.bucket.log import Request
 from tracegen.backends.s3.effects import delete_half, error_of, list_half, page_without_entries, resumed
 from tracegen.backends.s3.messages import reply_of
 from tracegen.core.cluster import Response

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from checker.bucket.wire import parse_request
-from checker.history.s3 import calls
+from checker.systems.bucket.wire import parse_request
+from checker.systems.s3 import calls
 from tracegen.backends.origin_responses import s3_error
 from tracegen.backends.s3.messages import (
     BUCKET,

@@ -6,7 +6,7 @@ from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from checker.bucket.log import Invoke, Reply
+from checker.systems.bucket.log import Invoke, Reply
 
 _VARYING: Final = re.compile(
     r"""(?<![a-z0-9]) (?: [0-9a-f]{8} (?:-[0-9a-f]{4}){3} -[0-9a-f]{12}  # a UUID

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, NamedTuple
 
-from checker.bucket.log import Reply, Request
+from checker.systems.bucket.log import Reply, Request
 from tracegen.faults.s3 import FAULTS, BucketFault
 from tracegen.systems.application.description import Description
 from tracegen.systems.application.naming import KeyPatterns, RequestKind, RequestName, Sent, kind_of, name_requests

@@ -13,13 +13,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from checker.bucket.log import Invoke
-from checker.bucket.protocol import PROTOCOL, check_protocol
-from checker.bucket.replay import TLC_TIMEOUT_S, LogResult, check_logs
-from checker.progress import Notify
-from checker.scope import Scope
+from checker.support.progress import Notify
+from checker.systems.bucket.log import Invoke
+from checker.systems.bucket.protocol import PROTOCOL, check_protocol
+from checker.systems.bucket.replay import TLC_TIMEOUT_S, LogResult, check_logs
 from checker.tla import tlc
 from checker.verdict import Anomaly, Check
+from checker.verdict.scope import Scope
 from tracegen.core.calling import call, together
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import Recorder

@@ -13,8 +13,8 @@ from typing import Final, Literal
 
 from msgspec.structs import replace
 
-from checker.bucket.log import LIFECYCLE, BucketLog, Event, Execute, GiveUp, Invoke, Request, Return
-from checker.bucket.wire import parse_request
+from checker.systems.bucket.log import LIFECYCLE, BucketLog, Event, Execute, GiveUp, Invoke, Request, Return
+from checker.systems.bucket.wire import parse_request
 from tracegen.backends.origin_responses import s3_error
 from tracegen.backends.s3.effects import Execute as Send
 from tracegen.backends.s3.messages import (

@@ -7,8 +7,8 @@ from tempfile import TemporaryDirectory
 
 import msgspec
 
-from checker.bucket.log import BUCKET_FILE, write_logs
-from checker.progress import Notify
+from checker.support.progress import Notify
+from checker.systems.bucket.log import BUCKET_FILE, write_logs
 from checker.verdict import Verdict
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System

@@ -12,7 +12,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from checker.scope import counted
+from checker.verdict.scope import counted
 from tracegen.core.errors import HarnessError
 from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.naming import RequestName

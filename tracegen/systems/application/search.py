@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from checker.bucket.protocol import PROTOCOL
-from checker.known import KnownFinding
-from checker.progress import Notify, Progress
-from checker.scope import counted
-from checker.terminal import echo
+from checker.support.progress import Notify, Progress
+from checker.support.terminal import echo
+from checker.systems.bucket.protocol import PROTOCOL
+from checker.verdict.known import KnownFinding
+from checker.verdict.scope import counted
 from tracegen.core.errors import HarnessError
 from tracegen.core.workload import LoadPhase, Workload
 from tracegen.faults.s3 import FAULTS

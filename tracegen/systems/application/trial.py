@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
-from checker.bucket.log import LIFECYCLE, BucketLog, Execute, Invoke, Signal
-from checker.bucket.log import Reply as StoreReply
+from checker.systems.bucket.log import LIFECYCLE, BucketLog, Execute, Invoke, Signal
+from checker.systems.bucket.log import Reply as StoreReply
 from tracegen.backends.s3.messages import BUCKET
 from tracegen.core.certificates import authority, signed
 from tracegen.core.history import RunClock

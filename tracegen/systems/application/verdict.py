@@ -5,12 +5,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from checker.bucket.finding import explain
-from checker.bucket.replay import s3_check
-from checker.known import HIDES_OTHERS
-from checker.schedule_coverage import CoverageRow, ScheduleCoverage, Tally
-from checker.scope import Detail, counted
+from checker.systems.bucket.finding import explain
+from checker.systems.bucket.replay import s3_check
 from checker.verdict import Anomaly, Check, KnownAnomalies, Verdict, run_check
+from checker.verdict.known import HIDES_OTHERS
+from checker.verdict.schedule_coverage import CoverageRow, ScheduleCoverage, Tally
+from checker.verdict.scope import Detail, counted
 from tracegen.core.redaction import redacted
 from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.checks import operations_of

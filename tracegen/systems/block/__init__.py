@@ -1,1 +1,1 @@
-"""`tracegen block`: tests the promises of any block device on the network. checker/history/blocks.py checks them."""
+"""`tracegen block`: tests the promises of any block device on the network. checker/systems/blocks.py checks them."""

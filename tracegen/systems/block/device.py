@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from checker.history import read_history
-from checker.history.blocks import BlockRequest, Guarantee, promise_checks
+from checker.systems.blocks import BlockRequest, Guarantee, promise_checks
 from checker.verdict import Verdict
 from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError

@@ -12,7 +12,7 @@ from functools import cache
 from typing import Final
 from urllib.parse import urlsplit
 
-from checker.history.blocks import BlockRequest
+from checker.systems.blocks import BlockRequest
 from tracegen.core.errors import HarnessError
 from tracegen.systems.block.load import DeviceError, span_of
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from checker.history import History, write_history
-from checker.history.blocks import GARBAGE, TORN, ZEROS, BlockRequest, RequestKind
+from checker.systems.blocks import GARBAGE, TORN, ZEROS, BlockRequest, RequestKind
 
 SECTOR_BYTES: Final = 512
 BLOCK_BYTES: Final = 4096

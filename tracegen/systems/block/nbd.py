@@ -9,7 +9,7 @@ from collections.abc import Collection
 from typing import Final
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from checker.history.blocks import BlockRequest
+from checker.systems.blocks import BlockRequest
 from tracegen.systems.block.load import DeviceError, span_of
 
 PORT: Final = 10809

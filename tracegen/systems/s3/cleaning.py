@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 from urllib.parse import unquote
 
-from checker.history.s3.calls import NO_REPLY, PUTS, WRITES, Action, ListedItem, Request, S3Exchange
+from checker.systems.s3.calls import NO_REPLY, PUTS, WRITES, Action, ListedItem, Request, S3Exchange
 from tracegen.core.calling import together
 from tracegen.systems.s3.session import BACKOFF_S, S3Session
 

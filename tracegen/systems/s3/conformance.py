@@ -18,13 +18,13 @@ from typing import Final, NamedTuple
 
 from botocore.credentials import Credentials
 
-from checker.history.s3.calls import NOT_SENT, Request, S3Exchange
-from checker.history.s3.model import check_calls
-from checker.history.s3.promises import Findings
-from checker.history.s3.replay import replay
-from checker.scope import Scope
+from checker.systems.s3.calls import NOT_SENT, Request, S3Exchange
+from checker.systems.s3.model import check_calls
+from checker.systems.s3.promises import Findings
+from checker.systems.s3.replay import replay
 from checker.tla import tlc
 from checker.verdict import Check, Status, Verdict, run_check
+from checker.verdict.scope import Scope
 from tracegen.core.calling import together
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
-from checker.history.s3.calls import WRITES, Request
-from checker.history.s3.replay import UNKNOWN_WRITES_MAX
+from checker.systems.s3.calls import WRITES, Request
+from checker.systems.s3.replay import UNKNOWN_WRITES_MAX
 from tracegen.core.calling import together
 from tracegen.systems.s3 import multipart
 from tracegen.systems.s3.session import SMALL_BYTES, S3Session

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from checker.history.s3.calls import Request, S3Exchange
+from checker.systems.s3.calls import Request, S3Exchange
 from tracegen.systems.s3.session import SMALL_BYTES, S3Session
 
 

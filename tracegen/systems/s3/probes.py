@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from checker.history.s3.calls import Request
+from checker.systems.s3.calls import Request
 from tracegen.clients import http
 from tracegen.core.calling import together
 from tracegen.systems.s3 import multipart

@@ -17,7 +17,7 @@ import msgspec
 from botocore.credentials import Credentials
 from msgspec.structs import replace
 
-from checker.history.s3.calls import NO_REPLY, NOT_SENT, PUTS, Body, Piece, Reply, Request, S3Exchange
+from checker.systems.s3.calls import NO_REPLY, NOT_SENT, PUTS, Body, Piece, Reply, Request, S3Exchange
 from tracegen.clients.http import HttpConnection
 from tracegen.clients.signatures import AccessKey, sign_request
 from tracegen.core.errors import HarnessError, Lost, NotSent

@@ -5,10 +5,10 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from checker.history.s3.calls import S3Exchange
-from checker.history.s3.model import S3Bucket
-from checker.history.s3.promises import PROMISES, Findings, Violation
-from checker.terminal import one_line
+from checker.support.terminal import one_line
+from checker.systems.s3.calls import S3Exchange
+from checker.systems.s3.model import S3Bucket
+from checker.systems.s3.promises import PROMISES, Findings, Violation
 from checker.verdict import Anomaly, Check, Status
 from tracegen.clients.signatures import UNSIGNED_PAYLOAD
 from tracegen.systems.s3 import wire

@@ -15,7 +15,7 @@ from xml.sax.saxutils import escape
 from defusedxml.ElementTree import fromstring
 from msgspec.structs import replace
 
-from checker.history.s3.calls import LISTS, READS, ListedItem, Reply, Request, content, digest
+from checker.systems.s3.calls import LISTS, READS, ListedItem, Reply, Request, content, digest
 from tracegen.core.cluster import Response
 
 DEFAULT_REGION: Final = "us-east-1"

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker.history.amberio.model import VOLUME_GUARANTEES
-from checker.history.blocks import GARBAGE, PROMISES, TORN, BlockRequest, Guarantee, find_anomalies
+from checker.systems.amberio.model import VOLUME_GUARANTEES
+from checker.systems.blocks import GARBAGE, PROMISES, TORN, BlockRequest, Guarantee, find_anomalies
 from tracegen.backends.spawning import free_ports
 from tracegen.cli.main import app
 from tracegen.core.run_paths import RunPaths

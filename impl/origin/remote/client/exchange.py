@@ -2,7 +2,7 @@
 
 An exchange consists of the requests with which a node finds out one fact, including retries. While tracing is on, each
 of them has the exchange's id in a header. S3 ignores this header. The harness logs it with the response, so that the
-checker can compare the event with what the origin really answered (checker/history/amberio/claims.py).
+checker can compare the event with what the origin really answered (checker/systems/amberio/claims.py).
 """
 
 from collections.abc import Iterator

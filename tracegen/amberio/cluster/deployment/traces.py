@@ -10,8 +10,8 @@ The last part stays in the run's directory. The others become runs of their own,
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from checker.provenance.copies import write_run_file
-from checker.run_file import EARLIER
+from checker.run.provenance.copies import write_run_file
+from checker.run.run_file import EARLIER
 from tracegen.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 from tracegen.core.run_paths import RunPaths
 

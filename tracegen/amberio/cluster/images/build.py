@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 
 from packaging.requirements import Requirement
 
-from checker.progress import Notify, Progress
-from checker.resources import package_directory
+from checker.support.progress import Notify, Progress
+from checker.support.resources import package_directory
 from tracegen.amberio.cluster.images import requirements
 from tracegen.backends.docker.engine import connect, engine_errors
 from tracegen.backends.docker.images import ImageRecipe, base_image, built_image, files_below

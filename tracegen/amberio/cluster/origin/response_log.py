@@ -1,4 +1,4 @@
-"""Logs what the origin answers to nodes, for checker/history/amberio/claims.py. Simulator and proxy both use it."""
+"""Logs what the origin answers to nodes, for checker/systems/amberio/claims.py. Simulator and proxy both use it."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 import msgspec
 
-from checker.history.amberio.claims import RESPONSES, LoggedResponse
+from checker.systems.amberio.claims import RESPONSES, LoggedResponse
 from tracegen.amberio.cluster.origin.metadata import GENERATION
 from tracegen.core.cluster import Response
 

@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 
 import msgspec
 
-from checker.resources import package_directory
+from checker.support.resources import package_directory
 from tracegen.amberio.cluster.origin.metadata import GENERATION
 from tracegen.amberio.cluster.origin.response_log import ResponseLog
 from tracegen.backends.cluster import NodeRunner

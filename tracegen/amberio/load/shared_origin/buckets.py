@@ -1,7 +1,7 @@
 """The workload of a scenario with `[shared_origin]`: clients of two shared buckets, and one of their common origin.
 
 Each attachment has its own index and pages, so the buckets are two sites. The history also gets the
-origin's log, for `checker/history/amberio/shared_cache.py`.
+origin's log, for `checker/systems/amberio/shared_cache.py`.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from checker.history.amberio.shared_cache import VERSION
+from checker.systems.amberio.shared_cache import VERSION
 from tracegen.amberio import CACHE_MANIFEST_NAME
 from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.cluster.origin.s3 import location

@@ -1,7 +1,7 @@
 """Sends the event notifications of a shared origin to the buckets that cache it (docs/operate/cache-events.md).
 
 Events may be lost, late, repeated, malformed or about other buckets. Each event that a bucket acknowledges is recorded
-in the history, and `checker/history/amberio/shared_cache.py` checks that later responses reflect it.
+in the history, and `checker/systems/amberio/shared_cache.py` checks that later responses reflect it.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import quote_plus
 
-from checker.history.amberio.shared_cache import EVENT
+from checker.systems.amberio.shared_cache import EVENT
 from tracegen.amberio.cluster.client.sender import send_once
 from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.cluster.origin.s3 import BUCKET

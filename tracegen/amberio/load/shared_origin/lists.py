@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import quote, urlencode
 from xml.etree import ElementTree
 
-from checker.history.amberio.shared_cache import FOLDER, SOME_OBJECT
+from checker.systems.amberio.shared_cache import FOLDER, SOME_OBJECT
 from tracegen.amberio.model.steps import common_prefix
 
 SEGMENTS: Final = ("a", "a0", "b")

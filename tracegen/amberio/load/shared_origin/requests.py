@@ -1,6 +1,6 @@
 """The requests to shared buckets and to their origin: how they are drawn, sent and recorded in the history.
 
-Bodies, statuses and the form of lists are checked here. `checker/history/amberio/shared_cache.py` checks the rest.
+Bodies, statuses and the form of lists are checked here. `checker/systems/amberio/shared_cache.py` checks the rest.
 """
 
 import hashlib
@@ -14,8 +14,8 @@ from email.utils import parsedate_to_datetime
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from checker.history.amberio.shared_cache import RENEW, SOME_OBJECT, WRITES
 from checker.operations import Operation, Outcome
+from checker.systems.amberio.shared_cache import RENEW, SOME_OBJECT, WRITES
 from tracegen.amberio.cluster.client import admin
 from tracegen.amberio.cluster.client.sender import ROOT_KEY, Sender, Unavailable
 from tracegen.amberio.cluster.deployment.interface import Deployment

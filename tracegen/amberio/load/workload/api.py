@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from checker.history.amberio.operations import OperationKind
+from checker.systems.amberio.operations import OperationKind
 from tracegen.amberio.load.workload.exchange import Read, Result, Write
 from tracegen.amberio.load.workload.native import Native
 from tracegen.amberio.load.workload.s3 import S3

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final
 
-from checker.history.amberio.operations import OperationKind
 from checker.operations import Outcome
+from checker.systems.amberio.operations import OperationKind
 from tracegen.amberio.cluster.sim.small_limits import sometimes_aligned
 from tracegen.amberio.load.workload.api import Api
 from tracegen.amberio.load.workload.exchange import (

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from checker.history.amberio.operations import ListedVersion, OperationKind
 from checker.operations import Outcome
+from checker.systems.amberio.operations import ListedVersion, OperationKind
 from tracegen.core.cluster import Connection, Response
 
 OUTCOME: Final = b"x-amberio-outcome"

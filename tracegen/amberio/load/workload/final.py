@@ -13,8 +13,8 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from checker.history.amberio.operations import ListedVersion, ObjectOperation, OperationKind
 from checker.operations import Outcome
+from checker.systems.amberio.operations import ListedVersion, ObjectOperation, OperationKind
 from tracegen.amberio.cluster.client.retrying import retried
 from tracegen.amberio.cluster.client.sender import Unavailable
 from tracegen.amberio.load.workload.client import Shared

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from checker.history.amberio.operations import OperationKind
+from checker.systems.amberio.operations import OperationKind
 from tracegen.amberio.cluster.client.retrying import BLOBS
 from tracegen.amberio.load.workload.exchange import (
     Read,

@@ -9,7 +9,7 @@ import hashlib
 import random
 from typing import Final
 
-from checker.history.amberio.operations import ObjectOperation
+from checker.systems.amberio.operations import ObjectOperation
 from tracegen.amberio.cluster import foreign
 from tracegen.amberio.load.workload.client import ObjectClient, Shared
 from tracegen.amberio.load.workload.exchange import content_type

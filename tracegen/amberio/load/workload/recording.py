@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
-from checker.history.amberio.operations import ObjectOperation
 from checker.operations import Outcome
+from checker.systems.amberio.operations import ObjectOperation
 from tracegen.amberio.load.workload.api import Api
 from tracegen.amberio.load.workload.exchange import Read, Result, TaggedConnection, Write, request_id
 from tracegen.amberio.scenarios.operations import LISTS

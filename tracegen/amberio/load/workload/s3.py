@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from checker.history.amberio.operations import ListedVersion, OperationKind
+from checker.systems.amberio.operations import ListedVersion, OperationKind
 from tracegen.amberio.cluster.client.retrying import Client
 from tracegen.amberio.cluster.scripting import completion, tagging, versioning
 from tracegen.amberio.load.workload.exchange import (

@@ -13,8 +13,8 @@ from uuid import uuid4
 
 import msgspec
 
+from checker.support.untrusted import replace_file
 from checker.tla.user_cache import user_cache
-from checker.untrusted import replace_file
 from tracegen.amberio.search.aiming.statements import statement_of
 from tracegen.amberio.search.profiles import Profile
 

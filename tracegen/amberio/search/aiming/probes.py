@@ -23,7 +23,7 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any, Final, TypeVar
 
-from checker.untrusted import replace_file
+from checker.support.untrusted import replace_file
 from tracegen.amberio.mutants.catalogue import SOURCES
 from tracegen.amberio.mutants.process import mutants_here
 from tracegen.amberio.search.aiming import statements

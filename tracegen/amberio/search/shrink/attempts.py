@@ -13,8 +13,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from checker.identity import Identity
 from checker.verdict import RUN, Verdict, run_check
+from checker.verdict.identity import Identity
 from tracegen.amberio.cluster.checking import check_run, own_cpu_s
 from tracegen.amberio.scenarios.operations import WITH_BODY, Listed
 from tracegen.amberio.scenarios.scenario import AmberioScenario

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from checker.history import Fault
-from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.systems.amberio.operations import ObjectOperation, read_operations
 from tracegen.amberio.load.workload.final import FINAL_WRITERS
 from tracegen.amberio.load.workload.prefill import BEFORE, FIRST
 from tracegen.amberio.scenarios import scenario as scenarios

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Final
 
 from checker.history import Fault
-from checker.history.amberio.operations import ObjectOperation, read_operations
-from checker.identity import Identity
-from checker.progress import Notify
+from checker.support.progress import Notify
+from checker.systems.amberio.operations import ObjectOperation, read_operations
 from checker.verdict import Check, Verdict
+from checker.verdict.identity import Identity
 from tracegen.amberio.cluster.checking import check_run
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search.shrink.attempts import Attempts

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from checker.tests.support import verdict_with
+from checker.tests.access import verdict_with
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.search.crossing import are_compatible, draw
 from tracegen.cli.main import app

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from checker.identity import Identity
+from checker.verdict.identity import Identity
 from tracegen.amberio.model.patterns import ANY
 from tracegen.amberio.model.steps import Moment, Step
 from tracegen.amberio.scenarios.scenario import AmberioScenario

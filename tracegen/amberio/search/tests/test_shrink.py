@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.systems.amberio.operations import ObjectOperation, read_operations
 from tracegen.amberio.cluster.checking import check_run
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import (

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from checker.behaviours import Behaviours, simulate
-from checker.resources import specs
+from checker.support.resources import specs
 
 LENGTH: Final = 60
 _LABEL: Final = re.compile(r'<<"([A-Z]\w+)"')

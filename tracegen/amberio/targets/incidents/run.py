@@ -6,7 +6,7 @@ In the end, every path must hold what the script expects, and the cluster must b
 from collections.abc import Mapping
 from typing import Final
 
-from checker.provenance.copies import write_run_file
+from checker.run.provenance.copies import write_run_file
 from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.amberio.cluster.checking import check_run
 from tracegen.amberio.cluster.deployment.simulated import SimDeployment

@@ -13,8 +13,8 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any, Final
 
-from checker.progress import Notify
-from checker.resources import spec_file
+from checker.support.progress import Notify
+from checker.support.resources import spec_file
 from tracegen.amberio.cluster import etcd
 from tracegen.amberio.system import Amberio
 from tracegen.core.control import POLL_S, Control

@@ -14,8 +14,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
-from checker.history.blocks import BlockRequest
-from checker.provenance.copies import write_run_file
+from checker.run.provenance.copies import write_run_file
+from checker.systems.blocks import BlockRequest
 from impl.base.errors import AmberioError, ChecksumMismatch
 from impl.components.volumes.disk import VolumeDevice
 from impl.components.volumes.log.objects import VolumeLayout

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.tests.support import read_fields
+from checker.tests.access import read_fields
 from tracegen.amberio.scenarios.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.amberio.targets.simulator import simulate
 from tracegen.core.nemesis import FaultSpec

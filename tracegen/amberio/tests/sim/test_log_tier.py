@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.tests.support import refusals_of
+from checker.tests.access import refusals_of
 from checker.verify import Options, verify
 from tracegen.amberio.cluster.checking import check_log
 from tracegen.amberio.mutants.process import call_with

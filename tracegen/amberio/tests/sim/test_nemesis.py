@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from checker.history import read_history
-from checker.tests.support import read_fields
+from checker.tests.access import read_fields
 from tracegen.amberio.cluster.checking import check_run, check_traces
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.scenarios import scenario as scenarios

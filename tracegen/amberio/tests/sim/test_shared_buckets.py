@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from checker.resources import spec_file
-from checker.tests.support import refusals_of
+from checker.support.resources import spec_file
+from checker.tests.access import refusals_of
 from checker.trace import manifest as manifests
 from checker.verify import Options, verify
 from tracegen.amberio.cluster.checking import check_log

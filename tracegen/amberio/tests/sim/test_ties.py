@@ -14,9 +14,9 @@ from typing import Final
 
 import pytest
 
-from checker.history.s3.replay import SPEC as S3
 from checker.replay.driver import source_of
-from checker.resources import specs
+from checker.support.resources import specs
+from checker.systems.s3.replay import SPEC as S3
 from checker.tla import tla_source, tlc
 from checker.trace import manifest as manifests
 from tracegen.amberio.targets.behaviours.run import ADAPTERS

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.run_file import earlier_parts
+from checker.run.run_file import earlier_parts
 from tracegen.amberio.cluster.checking import check_run
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.search.seeds import run_case

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from checker.history.amberio.operations import read_operations
+from checker.systems.amberio.operations import read_operations
 from tracegen.amberio.cluster.sim.environment import EPOCH_MS
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.search.seeds import run_case

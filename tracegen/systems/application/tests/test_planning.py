@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from checker.bucket.log import Invoke, Reply, Request
+from checker.systems.bucket.log import Invoke, Reply, Request
 from tracegen.core.errors import HarnessError
 from tracegen.faults.s3 import FAULTS
 from tracegen.systems.application.description import Description, parse_description

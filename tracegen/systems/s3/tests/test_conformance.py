@@ -16,9 +16,9 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from checker.history import check_history, find_model, read_history
-from checker.history.s3.calls import S3Exchange
-from checker.history.s3.promises import PROMISES
-from checker.history.s3.replay import replay
+from checker.systems.s3.calls import S3Exchange
+from checker.systems.s3.promises import PROMISES
+from checker.systems.s3.replay import replay
 from checker.tla import tlc
 from checker.verdict import Verdict
 from tracegen.cli.main import app

@@ -7,8 +7,8 @@ from typing import Final
 
 import pytest
 
-from checker.history.s3.model import check_calls
-from checker.history.s3.promises import Findings
+from checker.systems.s3.model import check_calls
+from checker.systems.s3.promises import Findings
 from tracegen.clients import http
 from tracegen.systems.s3 import probes
 from tracegen.systems.s3.session import S3Session, S3Target

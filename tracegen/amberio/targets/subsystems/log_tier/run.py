@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from checker.provenance.copies import write_run_file
+from checker.run.provenance.copies import write_run_file
 from impl.base.errors import AmberioError, ChecksumMismatch, OriginCorrupted, OutcomeUnknown
 from impl.base.model import Head, WholeBody
 from impl.components.logtier.errors import HistoryExpired, LogGap
