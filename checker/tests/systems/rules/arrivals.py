@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from checker.systems.amberio.claims import LoggedResponse
 from checker.systems.amberio.model import ClusterRunFile
 from checker.systems.amberio.origin import Arrival, OriginEvent
-from checker.tests.systems.rules.records import Records
 from checker.tests.systems.amberio.test_origin import ALL, FIRST, KEYS, SECOND, THIRD, delete, invalidation, put
+from checker.tests.systems.rules.records import Records
 
 
 def arrived(arrivals: list[Arrival], *events: OriginEvent) -> Records:

@@ -7,11 +7,11 @@ from checker.systems.amberio.operations import ObjectOperation
 from checker.tests.systems.amberio import test_history as plain
 from checker.tests.systems.amberio import test_versions as versions
 from checker.tests.systems.amberio.register_histories import PATH, sha256_of
+from checker.tests.systems.amberio.test_history import W1, delete, get, put, refused
+from checker.tests.systems.amberio.test_versions import copy, erase, get_version, listed, listed_versions, tag
 from checker.tests.systems.rules import joins
 from checker.tests.systems.rules.joins import EVICTED
 from checker.tests.systems.rules.records import Records, RegisterRecords
-from checker.tests.systems.amberio.test_history import W1, delete, get, put, refused
-from checker.tests.systems.amberio.test_versions import copy, erase, get_version, listed, listed_versions, tag
 
 READ = get("r", 20, 30, 1, "w1")
 UNSHOWN = replace(READ, sha256=None)

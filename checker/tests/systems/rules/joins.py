@@ -9,9 +9,9 @@ from checker.systems.amberio.model import ClusterRunFile
 from checker.systems.amberio.operations import ListedVersion, ObjectOperation
 from checker.systems.amberio.origin import OriginKeys
 from checker.tests.systems.amberio.register_histories import PATH, etag_of
-from checker.tests.systems.rules.records import Line, Records
 from checker.tests.systems.amberio.test_history import delete, get, operation, put
 from checker.tests.systems.amberio.test_scans import accept, scan_response
+from checker.tests.systems.rules.records import Line, Records
 
 
 def write(ballot: int, write_id: str, generation: int, outcome: str = "applied", **fields: Any) -> list[Line]:
