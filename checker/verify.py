@@ -18,7 +18,8 @@ import msgspec
 
 from checker.errors import CannotCheck, Incompatible, unexpected
 from checker.history import HISTORY_FILE, TracedRun, find_model
-from checker.history.catalog import FILE_SUFFIXES, OF_AMBERIO
+from checker.history.catalog import FILE_SUFFIXES, included_model
+from checker.history.model import ModelOfOneRelease
 from checker.replay import mapping_gaps, unconstrained
 from checker.replay.actions_taken import actions_taken, guessed_actions
 from checker.replay.coverage import never_taken
@@ -304,7 +305,7 @@ class _Verification:
             self._check_stops(manifest, traces)
         elif manifest.log is None and _has_only_traces(self._run_dir):
             self._notes.append("there are only traces, so no client history was checked")
-        elif manifest.history in OF_AMBERIO and (reason := other_release(self._run_dir)):
+        elif isinstance(included_model(model), ModelOfOneRelease) and (reason := other_release(self._run_dir)):
             self.checks.append(Check(HISTORY, reasons=[f"the model {model} is for this release, but {reason}"]))
             return
         else:

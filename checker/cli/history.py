@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from checker.cli.options import AsJson, Verbose
 from checker.errors import CannotCheck
 from checker.history import Model, TracedRun, check_history
-from checker.history.catalog import BUILT_IN, FILE_SUFFIXES, find_model, model_names
+from checker.history.catalog import FILE_SUFFIXES, find_model, included_names, model_names
 from checker.history.deadline import each_within, within
 from checker.history.formats import read_any
 from checker.operations import History, Operation, read_history
@@ -57,7 +57,7 @@ def history_command(
             "--model",
             metavar="MODEL",
             help="Check against this model: a Python file, the manifest of a TLA+ spec, an installed model, or one of "
-            f"{', '.join(BUILT_IN)}.",
+            f"{', '.join(included_names())}.",
             show_default="that of the run's verdict or manifest",
         ),
     ] = None,

@@ -136,6 +136,18 @@ class Model(ABC):
         return sum(map(self.is_evidence, operations))
 
 
+class ModelFamily(Model):
+    """An included model whose name may be followed by a choice of guarantees, as in `session:monotonic-reads`."""
+
+    @abstractmethod
+    def with_guarantees(self, names: Sequence[str]) -> Model | None:
+        """Return the model that checks the named guarantees, or None if one of the names is unknown."""
+
+
+class ModelOfOneRelease(Model):
+    """An included model that fits only this release's trace schema, and so cannot check the runs of other releases."""
+
+
 class _Operations(list[Operation]):
     """A list of operations that is pickled field by field, which is several times faster than one by one."""
 

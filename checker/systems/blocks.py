@@ -15,7 +15,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from checker.history.model import Model
+from checker.history.model import ModelFamily
 from checker.operations import Operation
 from checker.verdict import RUN, Anomaly, Check
 from checker.verdict.scope import Detail
@@ -123,7 +123,7 @@ Evidence = tuple[str, tuple[BlockRequest, ...]]
 """The name of a broken promise, and the requests which show that a read must not have seen its value."""
 
 
-class BlockDevice(Model):
+class BlockDevice(ModelFamily):
     """The model of a block device, which checks the basic promises and the given optional guarantees.
 
     Each anomaly is named after the broken promise. The model's name lists the guarantees, as in
@@ -137,11 +137,17 @@ class BlockDevice(Model):
         self.name = f"blocks:{','.join(sorted(guarantees))}".removesuffix(":")
         self._guarantees = guarantees
 
+    def with_guarantees(self, names: Sequence[str]) -> "BlockDevice | None":
+        return BlockDevice([Guarantee(each) for each in names]) if set(names) <= set(Guarantee) else None
+
     def check(self, operations: Sequence[Operation]) -> list[Anomaly]:
         return find_anomalies([BlockRequest.of(each) for each in operations], self._guarantees)
 
     def describe(self, operation: Operation) -> str:
         return str(BlockRequest.of(operation))
+
+
+MODEL: Final = BlockDevice(())
 
 
 def promise_checks(history: Sequence[BlockRequest], guarantees: Collection[Guarantee]) -> list[Check]:

@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import ClassVar, NamedTuple
 
 from checker.errors import CannotCheck
-from checker.history.model import Model, Signature, Value
+from checker.history.model import ModelFamily, Signature, Value
 from checker.history.models.rules import bad_origin, unique_writes
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
@@ -45,7 +45,7 @@ _Known = dict[str, dict[Value, _Reason]]
 """The writes that must be known, as {key: {value: reason}}. Inner dictionaries are shared and never changed."""
 
 
-class Sessions(Model):
+class Sessions(ModelFamily):
     """The model that checks session guarantees, by default all four, over reads and writes of all keys.
 
     Each client is one session, so its operations must not overlap. The values written to a key must be unique.
@@ -59,6 +59,9 @@ class Sessions(Model):
         self._guarantees = [each for each in SessionGuarantee if each in guarantees]
         self.name = "session" if len(self._guarantees) == len(SessionGuarantee) else f"session:{','.join(guarantees)}"
         self.promise = f"Each client's session has {', '.join(self._guarantees)}."
+
+    def with_guarantees(self, names: Sequence[str]) -> "Sessions | None":
+        return Sessions([SessionGuarantee(each) for each in names]) if set(names) <= set(SessionGuarantee) else None
 
     def is_evidence(self, operation: Operation) -> bool:
         return operation.function == "read" and operation.result is not None

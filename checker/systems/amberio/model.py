@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import field
 
-from checker.history.model import Model, TracedRun
+from checker.history.model import ModelOfOneRelease, TracedRun
 from checker.operations import HISTORY_FILE, Operation
 from checker.run.run_file import RunFile, unstopped
 from checker.systems.amberio import (
@@ -33,7 +33,7 @@ from checker.systems.amberio.order import GenerationOrder
 from checker.systems.amberio.origin import OriginKeys
 from checker.systems.amberio.rewrites import rewrites
 from checker.systems.amberio.traced import ResponseEvents, TracedResponses
-from checker.systems.blocks import Guarantee
+from checker.systems.blocks import BlockDevice, Guarantee
 from checker.verdict import HISTORY, Anomaly, Check, run_check
 from checker.verdict.scope import Detail, counted
 
@@ -60,7 +60,7 @@ class ClusterRunFile(RunFile, frozen=True):
     origin: OriginKeys | None = None
 
 
-class Generations(Model):
+class Generations(ModelOfOneRelease):
     """The model that checks Amberio's objects for linearizability, using the generations in responses.
 
     Use `check_run` if the run has traces. Only traces show collected tombstones and the nodes' own rewrites, so `check`
@@ -103,6 +103,10 @@ class Generations(Model):
 
     def describe(self, operation: Operation) -> str:
         return str(ObjectOperation.of(operation))
+
+
+MODEL: Final = Generations()
+VOLUME_MODEL: Final = BlockDevice(VOLUME_GUARANTEES)
 
 
 def find_anomalies(

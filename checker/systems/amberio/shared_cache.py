@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from checker.history.model import Model, TracedRun
+from checker.history.model import ModelOfOneRelease, TracedRun
 from checker.operations import Operation
 from checker.systems.amberio import claims
 from checker.verdict import Anomaly, Check
@@ -71,7 +71,7 @@ class _Shown(NamedTuple):
     by: Operation
 
 
-class SharedCache(Model):
+class SharedCache(ModelOfOneRelease):
     """The model for caches of a shared bucket: responses never go back, and lag by less than the TTL.
 
     Conditional writes must be exact. While the origin is reachable, a response must also reflect each change that
@@ -101,6 +101,9 @@ class SharedCache(Model):
 
     def is_evidence(self, operation: Operation) -> bool:
         return operation.function == "read" and _access(operation).stamp is not None
+
+
+MODEL: Final = SharedCache()
 
 
 class _Key:

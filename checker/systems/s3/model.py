@@ -124,6 +124,9 @@ class S3Bucket(Model):
         )
 
 
+MODEL: Final = S3Bucket()
+
+
 def _checked_call(operation: Operation) -> S3Exchange:
     call = S3Exchange.of(operation)
     if sum(piece.size_bytes for piece in call.request.body) > PIECE_BYTES_MAX:

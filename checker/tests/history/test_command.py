@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from checker.cli.main import app
+from checker.errors import CannotCheck
 from checker.history import (
     Anomaly,
     History,
@@ -113,6 +114,24 @@ def test_an_installed_package_can_offer_a_model(tmp_path: Path, monkeypatch: pyt
     (tmp_path / "theirs-1.dist-info/entry_points.txt").write_text("[amberio.models]\nstack = their_stack:MODEL\n")
     monkeypatch.syspath_prepend(tmp_path)
     assert list(find_model("stack").functions) == ["push", "pop"]
+
+
+def test_no_package_takes_the_name_of_an_included_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "theirs-1.dist-info").mkdir()
+    (tmp_path / "theirs-1.dist-info/entry_points.txt").write_text("[amberio.models]\ns3 = their_s3:MODEL\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert type(find_model("s3")).__module__ == "checker.systems.s3.model"
+
+
+@pytest.mark.parametrize("name", ["blocks", "blocks:prefix,stable-reads", "generations", "s3", "shared-cache"])
+def test_the_model_of_a_system_is_found_by_the_name_that_verdicts_record(name: str) -> None:
+    assert find_model(name).name == name
+
+
+@pytest.mark.parametrize("name", ["blocks:", "blocks:fast", "session:fast", "volume:prefix", "s3:prefix"])
+def test_an_unknown_guarantee_names_no_model(name: str) -> None:
+    with pytest.raises(CannotCheck, match="there is no model"):
+        find_model(name)
 
 
 @pytest.mark.parametrize("source", ["", "MODEL = 1", "def", "raise SystemExit(0)"])

@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from checker.history import History, Operation, SequentialModel, check_history, find_model, sums, write_order
-from checker.history.catalog import BUILT_IN
+from checker.history.catalog import included_names
 from checker.history.model import NO_EVIDENCE
 from checker.history.models.sessions import SessionGuarantee
 from checker.tests.history.reference import REGISTERS, SYSTEMS, disturbed, has_order, simulate, transact
@@ -370,7 +370,7 @@ def test_a_search_accepts_a_long_correct_history_and_gives_no_pass_without_a_bud
     assert check.status == "unchecked" and "too many" in check.reasons[0]
 
 
-@pytest.mark.parametrize("name", BUILT_IN)
+@pytest.mark.parametrize("name", included_names())
 def test_no_model_accepts_a_history_in_which_it_checked_nothing(name: str) -> None:
     foreign = Operation(id=1, client="c", function="peek", result=1, outcome="ok", invoke_us=1, return_us=2)
     for operations in ([], [foreign], [replace(foreign, function="read", outcome="failed")]):

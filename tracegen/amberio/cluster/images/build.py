@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from packaging.requirements import Requirement
 
+from checker.history.catalog import ENTRY_POINTS as MODEL_ENTRY_POINTS
 from checker.support.progress import Notify, Progress
 from checker.support.resources import package_directory
 from tracegen.amberio.cluster.images import requirements
@@ -101,10 +102,11 @@ def _server_image(
     )
     installed = metadata.distribution("amberio")
     described = f"Metadata-Version: 2.1\nName: amberio\nVersion: {installed.version}\n"
-    files: dict[str, Path | bytes] = {
-        "Dockerfile": FILES / "Node.Dockerfile",
-        f"root/opt/amberio/amberio-{installed.version}.dist-info/METADATA": described.encode(),
-    }
+    info = f"root/opt/amberio/amberio-{installed.version}.dist-info"
+    files: dict[str, Path | bytes] = {"Dockerfile": FILES / "Node.Dockerfile", f"{info}/METADATA": described.encode()}
+    if "checker" in own:  # it finds the models of checker/systems by their entry points
+        models = (f"{each.name} = {each.value}\n" for each in installed.entry_points.select(group=MODEL_ENTRY_POINTS))
+        files[f"{info}/entry_points.txt"] = "".join((f"[{MODEL_ENTRY_POINTS}]\n", *models)).encode()
     for package in own:
         files |= files_below(package_directory(package), f"root/opt/amberio/{package}")
     for command in installed.entry_points.select(group="console_scripts"):
