@@ -184,10 +184,9 @@ class _Verification:
         if options.resume or options.checkpoint:
             self._check_piece(manifest, tool, jvms)
             return
-        with self._stage("load"):
-            traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
-            self._notes += traces.notes
-            self._inputs.add(manifest, traces)
+        traces = self._load(manifest)
+        self._notes += traces.notes
+        self._inputs.add(manifest, traces)
         with self._stage("order"):
             behaviours = self._behaviours(traces, manifest)
         if not self._is_from_harness:
@@ -241,6 +240,10 @@ class _Verification:
         if session := self._options.session:
             return session.manifest(file)
         return manifests.read(file, self._options.libraries, self._options.tlc_jar)
+
+    def _load(self, manifest: Manifest) -> Traces:
+        with self._stage("load"):
+            return read_traces(self._run_dir, manifest, self._options.more_dirs)
 
     def _read_run_file(self, manifest: Manifest) -> None:
         run = self._run_file = RunFile.read(self._run_dir)
@@ -331,11 +334,12 @@ class _Verification:
                     self._replay_also(self._for_node_traces(other), tool, jvms)
                 continue
             # The reader of a log drops the records that its manifest ignores.
-            own = read_traces(self._run_dir, other, self._options.more_dirs) if other.log else traces
+            loaded = self._load(other) if other.log else None
+            own = traces if loaded is None else loaded
             if own.of_kinds({canary.event for canary in other.canaries} or other.kinds):
-                self._replay_also(other, tool, jvms)
+                self._replay_also(other, tool, jvms, loaded)
             elif own.of_kinds(other.kinds.keys() - manifest.kinds.keys() - {manifest.start and manifest.start.event}):
-                self._replay_also(replace(other, canaries=()), tool, jvms)
+                self._replay_also(replace(other, canaries=()), tool, jvms, loaded)
             elif other.log and not (other.silent_nodes or self._is_from_harness):
                 reason = (
                     f"{other.path} is in `also`, but would replay nothing; correct its [log], events or canaries, "
@@ -348,12 +352,11 @@ class _Verification:
         file = recognised_manifest(self._run_dir, (), self._installed)
         return self._manifest(file) if file and manifests.extends(file, named.path) else named
 
-    def _replay_also(self, manifest: Manifest, tool: tlc.Replayer, jvms: int) -> None:
-        """Replay the same run against another spec."""
+    def _replay_also(self, manifest: Manifest, tool: tlc.Replayer, jvms: int, loaded: Traces | None = None) -> None:
+        """Replay the same run against another spec. `loaded` has the events of that manifest, if they were read."""
         self._details.spec += f" and {manifest.name}"
-        with self._stage("load"):
-            traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
-            self._inputs.add(manifest, traces)
+        traces = self._load(manifest) if loaded is None else loaded
+        self._inputs.add(manifest, traces)
         with self._replay(manifest, traces, tool, jvms) as replay:
             self._start(replay, behaviours_of(traces, manifest, self._options.order_seed))
             self._finish(replay)
