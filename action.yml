@@ -30,6 +30,7 @@ runs:
       shell: bash
       env:
         PYTHON: ${{ steps.python.outputs.python-path }}
+        AMBERIO_COMMAND: ${{ inputs.command }}
         AMBERIO_PACKAGES: ${{ inputs.packages }}
       run: |
         read -ra packages <<< "${AMBERIO_PACKAGES//$'\n'/ }"
@@ -37,8 +38,22 @@ runs:
         "$PYTHON" -I -m pip install --quiet --upgrade --target "$place/uv" --require-hashes \
           --requirement <(sed -n '/^uv==/,/[^\\]$/p' "$GITHUB_ACTION_PATH/ci/requirements.lock")
         "$PYTHON" -I -m venv --without-pip "$place/venv"
-        "$place/uv/bin/uv" pip install --no-config --python "$place/venv" \
-          --constraint "$GITHUB_ACTION_PATH/ci/requirements.lock" -- "$GITHUB_ACTION_PATH" "${packages[@]}"
+        install=("$place/uv/bin/uv" pip install --no-config --python "$place/venv")
+        install+=(--constraint "$GITHUB_ACTION_PATH/ci/requirements.lock")
+        # Only a command that may start Amberio's own server gets the server's dependencies.
+        case ${AMBERIO_COMMAND-} in
+          "checker "*) part=checker ;;
+          "tracegen app "* | *--system?amberio*) part= ;;
+          *--system*) part=tracegen ;;
+          *) part= ;;
+        esac
+        if [ -n "$part" ]; then
+          "${install[@]}" --no-deps -- "$GITHUB_ACTION_PATH"
+          lists=("$place"/venv/lib/python*/site-packages/"$part"/requirements.txt)
+          "${install[@]}" --requirement "${lists[0]}" -- "${packages[@]}"
+        else
+          "${install[@]}" -- "$GITHUB_ACTION_PATH" "${packages[@]}"
+        fi
     - if: inputs.install-tlc != 'false' && hashFiles('tlc.lock') != ''
       uses: actions/cache@v4
       with:

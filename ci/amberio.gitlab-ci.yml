@@ -19,7 +19,21 @@
       mkdir -m 700 "$place"
       python3 -I -m pip install --quiet --target "$place/uv" uv
       python3 -I -m venv --without-pip "$place/venv"
-      "$place/uv/bin/uv" pip install --python "$place/venv" -- "${AMBERIO_SOURCE:?is not set}" "${packages[@]}"
+      install=("$place/uv/bin/uv" pip install --python "$place/venv")
+      # Only a command that may start Amberio's own server gets the server's dependencies.
+      case ${AMBERIO_COMMAND-} in
+        "checker "*) part=checker ;;
+        "tracegen app "* | *--system?amberio*) part= ;;
+        *--system*) part=tracegen ;;
+        *) part= ;;
+      esac
+      if [ -n "$part" ]; then
+        "${install[@]}" --no-deps -- "${AMBERIO_SOURCE:?is not set}"
+        lists=("$place"/venv/lib/python*/site-packages/"$part"/requirements.txt)
+        "${install[@]}" --requirement "${lists[0]}" -- "${packages[@]}"
+      else
+        "${install[@]}" -- "${AMBERIO_SOURCE:?is not set}" "${packages[@]}"
+      fi
       if [ "${AMBERIO_INSTALL_TLC-}" != false ]; then
         # Without a lock file, the cache would collect every jar that upstream has ever had.
         if [ ! -e tlc.lock ]; then rm -rf -- "${AMBERIO_CACHE_DIR:?}/tlc"; fi

@@ -8,8 +8,14 @@ def main() -> None:
     """Run the command line. If the commands cannot be imported, exit with 2, because Python's 1 means "refused"."""
     try:
         from tracegen.cli.main import main as run
-    except (Exception, SystemExit):
-        traceback.print_exc()
+    except (Exception, SystemExit) as error:
+        try:
+            from checker.errors import missing_dependency
+
+            advice = missing_dependency(error)
+        except Exception:  # its cause is in the traceback, too
+            advice = ""
+        sys.stderr.write(f"tracegen: {advice}\n" if advice else traceback.format_exc())
         sys.exit(2)
     run()
 

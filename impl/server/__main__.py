@@ -13,8 +13,14 @@ def run() -> NoReturn:
     try:
         from impl.server.command_line import main
         from impl.server.main import leave
-    except Exception:  # Python's own exit code, 1, would be a negative result
-        traceback.print_exc()
+    except Exception as error:  # Python's own exit code, 1, would be a negative result
+        if isinstance(error, ModuleNotFoundError) and not (error.name or "impl").startswith("impl"):
+            sys.stderr.write(
+                f"amberio: this needs {error.name}, which is missing; install Amberio with all its dependencies, "
+                "by `pip install .` in its clone or `pip install` of its wheel\n"
+            )
+        else:
+            traceback.print_exc()
         sys.exit(2)
     gc.freeze()
     gc.enable()

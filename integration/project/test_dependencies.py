@@ -20,6 +20,9 @@ PLATFORMS = {
     "aarch64-manylinux_2_28": ("--extra=dev",),
     "aarch64-apple-darwin": (),
 }
+IMPORT = re.compile(r"^ *(?:from (\w+)[\w.]* import |import (\w+)[\w.]*(?: as \w+)?(?:  #.*)?$)", re.MULTILINE)
+DISTRIBUTIONS = {"botocore": "boto3", "jpype": "jpype1", "requests": "docker"}
+"""The requirement that installs each module of another name."""
 NETWORK_PARSERS = {
     *("tornado", "httptools", "uvloop", "aiohttp", "urllib3", "python-multipart", "redis", "boto3", "awscrt"),
     *("msgspec", "pyyaml", "defusedxml", "zstandard", "cryptography", "pyjwt"),
@@ -38,6 +41,27 @@ def test_each_package_that_parses_network_input_requires_its_locked_version() ->
         if each.name in NETWORK_PARSERS and bound.operator == ">="
     }
     assert bounds == {(name, LOCKED[name]) for name in NETWORK_PARSERS}
+
+
+def requirements_of(package: str) -> list[str]:
+    lines = (ROOT / package / "requirements.txt").read_text(encoding="utf-8").splitlines()
+    return [line for line in lines if not line.startswith(("#", "--"))]
+
+
+@pytest.mark.parametrize(("package", "of_extras"), [("checker", {"dask", "distributed"}), ("tracegen", {"mfusepy"})])
+def test_a_light_installation_has_exactly_what_its_package_imports(package: str, of_extras: set[str]) -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    assert set(requirements_of(package)) <= set(project["dependencies"]), "copy the line from pyproject.toml"
+    files = [
+        file
+        for file in (ROOT / package).rglob("*.py")
+        if "tests" not in file.relative_to(ROOT).parts and not file.is_relative_to(ROOT / "tracegen/amberio")
+    ]
+    modules = {"".join(match) for file in files for match in IMPORT.findall(file.read_text(encoding="utf-8"))}
+    modules -= {*sys.stdlib_module_names, "checker", package, *of_extras}
+    used = {DISTRIBUTIONS.get(module, module.replace("_", "-")) for module in modules}
+    own, inherited = ({Requirement(line).name for line in requirements_of(each)} for each in (package, "checker"))
+    assert used | inherited == own | inherited and own <= used
 
 
 @pytest.mark.gate

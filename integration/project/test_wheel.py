@@ -173,6 +173,13 @@ def assert_reports(folder: Path, verdict: str) -> str:
     return summary
 
 
+def assert_lacks_the_server(venv: Path) -> None:
+    """Assert that the commands which need the server's dependencies say what to install, in one line."""
+    for command in ("amberio quickstart --port 0", "tracegen demo"):
+        output = bash(f'"$venv"/bin/{command}', venv.parent, {"venv": venv}, 2)
+        assert "`pip install .`" in output.splitlines()[-1] and "Traceback" not in output
+
+
 @pytest.mark.deep
 def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
     install, _, check = (step for step in ACTION["runs"]["steps"] if "run" in step)
@@ -189,9 +196,10 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
 
     for name in ("pip.py", "venv.py", "uv.toml"):
         (tmp_path / name).write_text("a pull request has added this file")
-    run(install)
-    write_manifest(tmp_path, UNSPLIT)
     verify = "checker verify relay.ndjson --manifest relay.toml"
+    run(install, verify)
+    assert_lacks_the_server(tmp_path / "temp/amberio/venv")
+    write_manifest(tmp_path, UNSPLIT)
     hostile = verify + ' "; touch injected; " $(touch injected)'
     cases = [("accepted", verify, 1), ("refused", verify, 7), ("could not check", hostile, 1)]
     for exit_code, (verdict, command, term) in enumerate(cases):
@@ -205,10 +213,12 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
 def test_the_template_reports_each_verdict_on_a_new_system(wheel: Path, shell: Shell, tmp_path: Path) -> None:
     install, check = TEMPLATE["script"]
     runner = {"CI_JOB_ID": 1, "TMPDIR": tmp_path, "PATH": f"{Path(sys.executable).parent}:{os.defpath}"}
-    bash(install, tmp_path, runner | {"AMBERIO_SOURCE": wheel, "UV_CONSTRAINT": LOCK, "AMBERIO_INSTALL_TLC": "false"})
+    system = "tracegen run --system {} --faults none --seconds 1"
+    job = {"AMBERIO_SOURCE": wheel, "AMBERIO_COMMAND": system.format("mine"), "AMBERIO_INSTALL_TLC": "false"}
+    bash(install, tmp_path, runner | job | {"UV_CONSTRAINT": LOCK})
+    assert_lacks_the_server(tmp_path / "amberio-1/venv")
     shell("tracegen new-system mine; cp -r mine liar")
     shell("sed -i 's/return int(text) if text else None/return -1/' liar/system.py")
-    system = "tracegen run --system {} --faults none --seconds 1"
     cases = {"accepted": system.format("mine"), "refused": system.format("liar"), "could not check": "true"}
     for exit_code, (verdict, command) in enumerate(cases.items()):
         bash(check, tmp_path, runner | {"AMBERIO_COMMAND": command}, exit_code)
