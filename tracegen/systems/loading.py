@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
+from checker.errors import missing_dependency
 from checker.support.resources import package_directory
 from tracegen.core.calling import describe
 from tracegen.core.errors import HarnessError, ScenarioError
@@ -57,7 +58,8 @@ def load(system: str, options: Mapping[str, str] | None = None) -> System:
         loaded.check_options()
         loaded.source = str(Path(system).resolve()) if _file(Path(system)) else system
     except (Exception, SystemExit) as error:
-        text = str(error) if isinstance(error, HarnessError) else f"{system} cannot be loaded: {describe(error)}"
+        cause = missing_dependency(error) or describe(error)
+        text = str(error) if isinstance(error, HarnessError) else f"{system} cannot be loaded: {cause}"
         raise HarnessError(redacted(text, with_environment(options or {}))) from error
     return loaded
 
