@@ -14,7 +14,7 @@
 (* impl/node/replica/deletions.py.                                         *)
 (*                                                                         *)
 (* Traces have an event for each answer of a replica (Scan), which is      *)
-(* checked against all paths at once, in checker/history/amberio/scans.py. *)
+(* checked against all paths at once, in checker/systems/amberio/scans.py. *)
 (***************************************************************************)
 EXTENDS Healing
 

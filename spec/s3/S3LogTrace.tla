@@ -4,7 +4,7 @@
 (* each log gets.  Unlike the histories of S3Trace, a log says when each   *)
 (* request was executed.  TLC searches only for the instant of a conflict. *)
 (*                                                                         *)
-(* checker/bucket/replay.py writes S3Logs for a real run.                  *)
+(* checker/systems/bucket/replay.py writes S3Logs for a real run.          *)
 (***************************************************************************)
 EXTENDS S3Faults, S3Logs
 

@@ -11,7 +11,7 @@
 (* form a chain: each names the ETag that it replaces, so only one of them *)
 (* is enabled at a time.                                                   *)
 (*                                                                         *)
-(* checker/history/s3/replay.py writes S3Histories for a real run.         *)
+(* checker/systems/s3/replay.py writes S3Histories for a real run.         *)
 (***************************************************************************)
 EXTENDS S3, S3Histories
 

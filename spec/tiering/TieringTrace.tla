@@ -14,7 +14,7 @@
 (*                                                                         *)
 (* What a probe found, whether a shipment is the first, and whether bytes  *)
 (* have returned are compared with the origin's own logs: see claims.py    *)
-(* and origin.py in checker/history/amberio.                               *)
+(* and origin.py in checker/systems/amberio.                               *)
 (***************************************************************************)
 EXTENDS Register, Tiering, TraceData
 
