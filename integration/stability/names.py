@@ -89,7 +89,7 @@ def manifests() -> Members:
 
 
 def plugins() -> Members:
-    own = [each for name, each in vars(system).items() if name[0] != "_" and _module_of(each) == system.__name__]
+    own = map(vars(system).get, system.__all__)
     for each in (*own, Control, HarnessError, NoEffect, *map(vars(checker.history).get, checker.history.__all__)):
         if isinstance(each, type):
             yield from _class(each)
@@ -150,10 +150,11 @@ def _class(kind: type) -> Members:
     yield kind.__name__, "class"
     if dataclasses.is_dataclass(kind) or issubclass(kind, tuple | msgspec.Struct):
         yield from _signature(f"{kind.__name__}()", kind)
-    for name, value in vars(kind).items():
-        if kind is system.System and name == "read_scenario":
+    parts = kind.__mro__ if kind is system.System else (kind,)
+    for name, value in (member for part in parts for member in vars(part).items()):
+        if kind is system.System and name == "read_scenario":  # in the last base class
             return
-        if inspect.isfunction(value) and name[0] != "_":
+        if inspect.isfunction(value) and name[0] != "_" and value is not system.System.configure:
             yield from _signature(f"{kind.__name__}.{name}", value)
         elif name[0] != "_" and not inspect.ismemberdescriptor(value):
             yield kind.__name__, name
@@ -164,10 +165,6 @@ def _signature(owner: str, function: Callable[..., object]) -> Members:
     for position, each in enumerate(inspect.signature(function).parameters.values()):
         is_required = each.default is EMPTY and each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)
         yield owner, f"{'' if each.kind is each.KEYWORD_ONLY else position}:{each.name}{'!' * is_required}"
-
-
-def _module_of(value: object) -> str | None:
-    return getattr(value, "__module__", None)
 
 
 def _literal(value: object) -> str:

@@ -57,6 +57,7 @@ from tracegen.backends.docker.cluster import DockerCluster
 from tracegen.backends.docker.engine import connect
 from tracegen.core.cluster import Cluster, ExistingObject, PluginCluster, Response
 from tracegen.core.errors import HarnessError
+from tracegen.core.extension import Extension
 from tracegen.core.nemesis import Capability
 from tracegen.core.reading import TableReader
 from tracegen.core.run_paths import RunPaths
@@ -133,6 +134,10 @@ class Amberio(System):
     def scenarios(self) -> Path:
         return SCENARIOS
 
+    @property
+    def harness_extension(self) -> Extension:
+        return Extension(self.running_origin, self._upgrades, _coordinator)
+
     def check_options(self) -> None:
         catalogue.changes_of(self.mutants)
 
@@ -205,9 +210,6 @@ class Amberio(System):
         config = merged(config, open_to_clients(every))
         return merged(config, self._deployment.sections_of(node)) if self._deployment else config
 
-    def upgrades(self, cluster: Cluster) -> AmberioUpgrades:
-        return AmberioUpgrades(cluster, self._on_previous)
-
     def environment(self, node: Node) -> Mapping[str, str]:
         return self._s3.environment(node.name) if self._s3 and (self._shared_origin or self._origin.is_attached) else {}
 
@@ -238,17 +240,11 @@ class Amberio(System):
     def client(self, node: Node) -> Client:
         return RegisterClient(node)
 
-    async def coordinator(self, scenario: Scenario, cluster: Cluster, timeout_s: float) -> str:
-        """Return the node that faults should treat as the coordinator: the preferred replica of the most used key.
-
-        For a black-box scenario, the base class chooses the node.
-        """
-        if isinstance(scenario, AmberioScenario):
-            return await coordinator_of(scenario.keys[0], cluster, timeout_s)
-        return await super().coordinator(scenario, cluster, timeout_s)
-
     def wall_clock_s(self, node: Node) -> float:
         return parsedate_to_datetime(_request(node, "GET", HEALTH).headers[b"date"].decode()).timestamp()
+
+    def _upgrades(self, cluster: Cluster) -> AmberioUpgrades:
+        return AmberioUpgrades(cluster, self._on_previous)
 
     def _deploy(self, context: RunContext, sections: Sections = NO_SECTIONS) -> RealDeployment:
         assert isinstance(context.cluster, RealCluster)
@@ -339,6 +335,11 @@ def require_ready(node: Node) -> None:
     response = _request(node, "GET", HEALTH)
     if not reports_ready(response):
         raise HarnessError(f"{response.status} {response.body[:200].decode(errors='backslashreplace')}")
+
+
+async def _coordinator(scenario: Scenario, cluster: Cluster, timeout_s: float) -> str | None:
+    """Return the preferred replica of the most used key, or None for a black-box scenario."""
+    return await coordinator_of(scenario.keys[0], cluster, timeout_s) if isinstance(scenario, AmberioScenario) else None
 
 
 def _request(node: Node, method: str, target: str, body: str | None = None, *headers: tuple[str, str]) -> Response:

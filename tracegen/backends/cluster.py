@@ -151,7 +151,9 @@ class RealCluster(PluginCluster):
 
     @property
     def upgrades(self) -> Upgrades:
-        return self.system.upgrades(self)
+        upgrades = self.system.harness_extension.upgrades
+        assert upgrades is not None
+        return upgrades(self)
 
     async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
         paths, system = self._paths, self.system
@@ -164,7 +166,7 @@ class RealCluster(PluginCluster):
         await self._network.open(addresses, self.gateway, same_ports=system.same_ports)
         nodes = await together(self._provide(name, addresses) for name in self._names)
         system.cluster = {node.name: node for node in nodes}
-        self._origin = await self._cleanup.enter_async_context(system.running_origin(self, existing))
+        self._origin = await self._cleanup.enter_async_context(system.harness_extension.running_origin(self, existing))
         for names in [(name,) for name in self.members] if system.starts_in_order else [self.members]:
             await together(map(self.start_node, names))
         await call(system.set_up)

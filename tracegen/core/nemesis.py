@@ -50,7 +50,7 @@ class FaultSpec:
     target: str = "random"
     """The nodes to hit: a name, several names ("n1+n2"), "random", "next", "minority", "all" or "coordinator".
 
-    "next" takes the nodes in turn, and "coordinator" is the result of `System.coordinator`, by default the leader.
+    "next" takes the nodes in turn, and "coordinator" is `System.leader`, unless an `Extension` names a node.
     """
     times: int = 1
     every_s: float = 0.0

@@ -1,32 +1,40 @@
 """The interface that a plug-in implements: how a system's nodes start, how a client uses them, and what may break.
 
-A plug-in is ordinary blocking code. The harness calls it from threads, so any driver will do. See
-docs/verify/systems.md.
+A plug-in is ordinary blocking code. The harness calls it from threads, so any driver will do. Begin with `System` and
+`Client`, and see docs/verify/systems.md.
 """
 
 import random
 import shutil
-import signal
 import socket
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
 from checker.history import Operation
-from checker.support.progress import Notify
-from tracegen.core.calling import call
-from tracegen.core.cluster import Cluster, ControlledOrigin, ExistingObject, PluginCluster, Upgrades
-from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
-from tracegen.core.reading import TableReader
-from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClientLoad, Scenario
-from tracegen.core.workload import Suite
+from tracegen.core.fault_hooks import FaultHooks
+from tracegen.core.launch import ContainerOptions, Launch
+from tracegen.core.member_changes import MemberChanges, Membership
+from tracegen.core.node import Address, Node
+from tracegen.core.scenario_hooks import ScenarioHooks
+
+__all__ = [
+    "Address",
+    "Call",
+    "Client",
+    "ClientSession",
+    "ContainerOptions",
+    "Generator",
+    "Membership",
+    "Node",
+    "Refused",
+    "System",
+    "program",
+]
 
 CONNECT_S: Final = 1.0
-MEMBERSHIP_HOOKS: Final = ("remove_node", "add_node", "members")
 
 
 class Refused(Exception):
@@ -46,53 +54,6 @@ def program(name: str, package: str) -> str:
     if found := shutil.which(name) or shutil.which(name, path="/usr/sbin"):
         return found
     raise HarnessError(f"{name} is not on the PATH; install the package {package}")
-
-
-class Address(NamedTuple):
-    """A TCP address; as text, `host:port`."""
-
-    host: str
-    port: int
-
-    def __str__(self) -> str:
-        return f"{self.host}:{self.port}"
-
-
-@dataclass(frozen=True)
-class Node:
-    """The name, addresses and directories that the harness assigns to one node, and passes to the plug-in.
-
-    Paths are absolute, and are the same inside a container.
-    """
-
-    name: str
-    number: int
-    """The node's number in the cluster, counted from 1. Helpers and spare nodes follow the ordinary nodes."""
-    listen: Mapping[str, Address]
-    """The address at which the node must listen, for each name in `System.ports`. Clients connect here."""
-    advertised: Mapping[str, Address]
-    """The address to which other nodes must connect, for each name in `System.ports`.
-
-    It is a proxy through which the harness injects network faults, unless the run uses packet filters.
-    """
-    routes: Mapping[str, Address]
-    """The address at which this node alone must reach each peer's first port, by the peer's name.
-
-    There are entries only if the system has a `probe_path`, and its links go through proxies.
-    """
-    data: Path
-    """The node's data directory, which is empty at first. Disk faults act on this directory."""
-    home: Path
-    """The node's working directory, for configuration files. Disk faults do not touch it."""
-    log: Path
-    """The file that receives the node's standard output and standard error."""
-    traces: Path
-    """The directory, shared by all nodes, for the `*.ndjson` files of events that `System.manifest` describes."""
-
-    @property
-    def address(self) -> Address:
-        """The address at which the node listens on the first port in `System.ports`."""
-        return next(iter(self.listen.values()))
 
 
 @dataclass(frozen=True)
@@ -223,65 +184,21 @@ class Generator:
     is_write: Callable[[Operation], bool] = _changes
 
 
-@dataclass(frozen=True)
-class ContainerOptions:
-    """Further settings of the nodes' containers."""
-
-    machine_image: str | None = None
-    """An image with python3 and iptables for the helper containers that act as the nodes' machines.
-
-    By default the harness builds one when it needs it. If an image is given, a disk that may fill up is a volume in
-    memory instead of a FUSE mount.
-    """
-    replaces_entry_point: bool = False
-    """Whether `System.command` replaces the image's entry point. The command then starts in `Node.home`."""
-    capabilities: Sequence[str] | None = None
-    """The only Linux capabilities that a node has; by default, Docker's."""
-    faketime: str | None = None
-    """The path of libfaketime in the image; by default, this machine's is mounted."""
-    read_only: Sequence[Path] = ()
-    """Additional paths of the host that are mounted read-only in the containers."""
-    writable: Sequence[Path] = ()
-    """Additional paths of the host that are mounted writable in the containers."""
-
-
-@dataclass(frozen=True)
-class Membership:
-    """The names of the nodes that currently belong to the cluster, after the harness's removals and additions."""
-
-    members: tuple[str, ...] = ()
-    """The nodes that are configured as members, including one that is being removed or added."""
-    in_service: tuple[str, ...] = ()
-    """The nodes that currently serve clients. Send requests to add or remove other nodes to one of these."""
-    added: frozenset[str] = frozenset()
-    """The nodes added during the run. With an empty data directory, they must join the cluster, not found one."""
-
-
-class System:
+class System(Launch, MemberChanges, FaultHooks, ScenarioHooks):
     """The base class of a plug-in, which tells the harness how to start and use a system under test.
 
     A subclass overrides class attributes and methods; most systems need only `command` and `client`. For each start of
     a node, the harness calls `prepare`, `command` and `environment`, and then polls `is_ready`. Once all nodes are
     ready, it calls `set_up` and `version`, and creates clients with `client`. These methods run in threads and may
-    block, and calls for different nodes may be concurrent. See docs/verify/systems.md.
+    block, and calls for different nodes may be concurrent.
+
+    The four base classes hold the optional members, which a subclass overrides in the same way.
     """
 
     nodes: Sequence[str] = ("n1", "n2", "n3")
     """The names of the nodes that serve clients, and that faults hit."""
-    helpers: Sequence[str] = ()
-    """The names of additional processes, such as monitors, which are started like nodes but get no clients.
-
-    Built-in faults do not target them. In a partition they stay with the majority.
-    """
-    spare_nodes: Sequence[str] = ()
-    """Nodes that do not run at first. The fault `membership` may add one in place of a node that it has removed."""
     ports: Sequence[str] = ("client",)
     """The names of each node's TCP ports. The harness chooses the numbers."""
-    same_ports: bool = False
-    """Whether each proxy must have its node's port number, for systems that cannot advertise another port.
-
-    `Node.listen` and `Node.advertised` then differ only in the host, which is another loopback address.
-    """
     workloads: Sequence[str | Generator] = ("register",)
     """The workloads that the system's clients support, of which the first is the default.
 
@@ -289,82 +206,21 @@ class System:
     """
     faults: Sequence[str] = ("kill", "pause")
     """The faults that the system claims to tolerate: names from `faults.registry.PRESETS` or `own_faults`."""
-    data_files: Sequence[str] = ("**/*",)
-    """The files that `bit_flip`, `truncate` and `rollback` choose from: glob patterns relative to `Node.data`."""
     options: Mapping[str, str] = {}
     """The plug-in's settings with their defaults. On an instance, `--set NAME=VALUE` has been applied."""
-    variable_options: Mapping[str, Sequence[str]] = {}
-    """The values among which `tracegen search` draws some of the `options` for each run, unless `--set` fixes them.
-
-    List small sizes and short intervals beside the defaults, so that a short run reaches what takes hours otherwise.
-    """
     manifest: str | Path | None = None
     """The path, relative to the plug-in, of a manifest that maps the nodes' events to a TLA+ specification.
 
     If it is set, `checker verify` checks the events in addition to the check of the clients' history.
     """
-
-    image: str | None = None
-    """The Docker image in which each node runs, with its own IP address, or None to run nodes as processes."""
-    fixed_ports: Mapping[str, int] = {}
-    """The port numbers that the image dictates, by port name. The harness chooses all others."""
-    volume: str | None = None
-    """The path in the container at which to mount `Node.data`, if the image dictates its data directory."""
-    container: ContainerOptions = ContainerOptions()
-    running_at: Mapping[str, str] = {}
-    """The `host:port` of each node, by name, if the system is already running.
-
-    The harness then starts no nodes, and can inject only the faults in `own_faults`.
-    """
-
-    user: str | None = None
-    """The local user or numeric id that runs the nodes and owns their directories, if the harness is root."""
-    starts_in_order: bool = False
-    """Whether nodes first start one at a time, each once the previous one is ready. Helpers come last."""
-    starts_before_add: bool = False
-    """Whether a new member is started and ready before `add_node` is called. By default it starts afterwards."""
-    stop_signal: signal.Signals = signal.SIGTERM
-    """The signal that asks a node to stop gracefully."""
     ready_s: float = 60.0
     """The time that a node may take to start, and that the system may take to serve clients after a fault.
 
     If a system has served before, and still does not after three times this long without a fault, its run is refused
     with the anomaly "not-recovered". A recovery between the two times is only a note.
     """
-
-    exits_cleanly: bool = False
-    """Whether nodes promise always to start, never to exit unasked, and to exit with 0 when asked to stop.
-
-    If true, a run in which a node breaks this promise is refused. Otherwise a node may exit while it starts, and under
-    a fault such as a full disk. Any other exit refuses the run in either case.
-    """
-    probe_path: str | None = None
-    """An HTTP path that nodes serve on their first port, with which the harness probes links end to end.
-
-    If it is set, nodes must reach their peers through `Node.routes`.
-    """
-    search_strategy: str | None = None
-    """The "module:function" that takes (system, `SearchSpace`) and returns the `Strategy` of `tracegen search`.
-
-    By default, the search draws its runs from `workloads`, `faults`, `variable_options` and the manifest's events.
-    """
-    simulator: str | None = None
-    """The "module:function" that runs a scenario on the backend "sim", or None if there is no simulator.
-
-    The function takes (system, scenario, run paths, notify), calls the runner's `execute` with a simulated cluster, and
-    returns the `RunReport`.
-    """
-    shrinker: str | None = None
-    """The "module:function" with which `tracegen shrink` reduces a simulated run, or None if there is none.
-
-    The function takes (run paths, the file for the small scenario, a budget in seconds or None, whether to run the
-    result once more), prints its result, and returns the command's exit code.
-    """
-
     cluster: Mapping[str, Node] = {}
     """All nodes, helpers and spares by name. The harness sets it before it prepares the first one."""
-    membership: Membership = Membership()
-    """The cluster's current members. The harness updates this as it removes and adds nodes."""
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
         """Create the plug-in, and merge the user's options into `self.options`.
@@ -386,24 +242,6 @@ class System:
         self.overrides = dict(options)
         self.source = name
         """The name or path by which a scenario file refers to this plug-in."""
-
-    @property
-    def node_names(self) -> tuple[str, ...]:
-        """The names of the initial nodes: the keys of `running_at` if that is set, and otherwise `nodes`."""
-        return tuple(self.running_at or self.nodes)
-
-    @property
-    def manifest_path(self) -> Path | None:
-        """The path of `manifest`, or None if there is none or the nodes run elsewhere, beyond the harness's sight."""
-        return None if self.manifest is None or self.running_at else self.folder / self.manifest
-
-    @property
-    def scenarios(self) -> Path:
-        """The directory, which need not exist, below which the plug-in's saved scenarios are found by name.
-
-        `tracegen search` runs all of them before it draws any.
-        """
-        return self.folder / "scenarios"
 
     def prepare(self, node: Node) -> None:
         """Prepare a node for a start, for example by writing its configuration. By default, do nothing.
@@ -447,150 +285,9 @@ class System:
         """
         raise NotImplementedError("the plug-in has no method `client`")
 
-    def leader(self) -> str | None:
-        """Return the name of the current leader, or None if there is none, which is the default.
-
-        When faults take turns, every second fault of a kind that hits a single node is aimed at the leader. So are
-        faults with the target "coordinator".
-        """
-        return None
-
-    def wall_clock_s(self, node: Node) -> float | None:
-        """Ask a node for its wall-clock time, and return it in seconds since 1970.
-
-        Clock faults need this to prove their effect. The default, None, means that the plug-in cannot report the time.
-        """
-        return None
-
-    def remove_node(self, node: Node) -> None:
-        """Ask the cluster to remove this member, which may still be running. The fault `membership` needs this.
-
-        After an exception, the harness calls the method again for up to `ready_s`. Once `members` no longer lists the
-        node, the harness kills it and empties its data directory.
-        """
-        raise NotImplementedError
-
-    def add_node(self, node: Node) -> None:
-        """Ask the cluster to add this node, whose data directory is empty. The fault `membership` needs this.
-
-        After an exception, the harness calls the method again for up to `ready_s`. The harness starts the node
-        afterwards, or beforehand if `starts_before_add` is true.
-        """
-        raise NotImplementedError
-
-    def members(self) -> Collection[str]:
-        """Ask a node in service for the cluster's members, and return their names as in `Node.name`.
-
-        The fault `membership` polls this to confirm each change. The result must include all of
-        `membership.in_service`.
-        """
-        raise NotImplementedError
-
-    @property
-    def has_membership_hooks(self) -> bool:
-        """Whether the plug-in implements all of `remove_node`, `add_node` and `members`."""
-        return all(getattr(type(self), name) is not getattr(System, name) for name in MEMBERSHIP_HOOKS)
-
     def version(self) -> str | None:
         """Return the system's version for reports, or None to omit it.
 
         The harness calls this once, after `set_up`. An exception does not end the run.
         """
         return None
-
-    def event(self, node: Node, line: str) -> Mapping[str, object] | None:
-        """Convert one line of a node's log to a trace event (a JSON object), or return None if it has no event.
-
-        If `manifest` is set, the harness calls this for each complete line, without its newline, whenever it checks
-        the run. The method is not needed if the manifest reads the logs itself, or if the nodes write their events to
-        `node.traces`. If faults wait for events, each line is also converted during the run, so the method must then
-        be quick and keep no state.
-        """
-        return None
-
-    @property
-    def converts_logs(self) -> bool:
-        """Whether the plug-in has a manifest, and its own method `event`."""
-        return self.manifest is not None and getattr(self.event, "__func__", None) is not System.event
-
-    def own_faults(self) -> Mapping[str, Callable[[Control], str]]:
-        """Return the plug-in's own faults, as functions by name. `faults` and scenarios may use these names.
-
-        Each function gets a `Control`, injects its fault, and returns a non-empty description of the evidence that it
-        took effect. Otherwise it raises `NoEffect`. The harness then reconnects and restarts the nodes that the fault
-        hit. An own fault replaces a built-in fault of the same name.
-        """
-        return {}
-
-    # The rest is for systems with scenario tables, workloads or checkers of their own.
-
-    def check_options(self) -> None:
-        """Raise `HarnessError` if an option cannot be used. The harness calls this when it loads the plug-in."""
-
-    def builtin_mutants(self) -> Collection[str]:
-        """Return the names of the deliberate bugs that come with the plug-in, which a saved run is trusted to name."""
-        return ()
-
-    def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
-        """Read a scenario file's tables about the cluster and the load, and return the scenario with them added.
-
-        The default reads `[clients]`, and applies `bound`. An override may return a subclass of `Scenario`.
-
-        Args:
-            reader: The top level of the file. Record errors there instead of raising them.
-            scenario: The common settings, such as the name, duration and seed. Faults are read afterwards.
-        """
-        return self.bound(replace(scenario, clients=ClientLoad.read(reader.table("clients"))))
-
-    def bound(self, scenario: Scenario) -> Scenario:
-        """Return a copy of the scenario with this system's name or path, overridden options, nodes and manifest."""
-        return replace(
-            scenario,
-            system=self.source,
-            options=self.overrides,
-            nodes=self.node_names,
-            manifest_path=self.manifest_path,
-        )
-
-    def own_suite(self, scenario: Scenario) -> Suite | None:
-        """Return custom workloads and checkers for a scenario, or None to use `client` and the workload's model."""
-        return None
-
-    def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
-        """Adapt the plug-in to a run before its cluster is created, as by setting attributes or building an image.
-
-        The call has no time limit. `backend` is a name such as "process" or "docker", and `notify` shows a line of
-        progress.
-        """
-
-    def running_origin(
-        self, cluster: PluginCluster, existing: Sequence[ExistingObject]
-    ) -> AbstractAsyncContextManager[ControlledOrigin | None]:
-        """Return an async context manager that runs the S3 store behind the nodes, holding the `existing` objects.
-
-        The harness enters it before the nodes start, and leaves it after they have stopped. The default provides None,
-        for a system without an origin.
-        """
-        return nullcontext()
-
-    def upgrades(self, cluster: Cluster) -> Upgrades:
-        """Return the `Upgrades` through which faults change the releases of this cluster's nodes.
-
-        Override this to support the faults `upgrade`, `downgrade`, `late_downgrade` and `finalize`.
-        """
-        raise NotImplementedError
-
-    @property
-    def has_upgrades(self) -> bool:
-        return type(self).upgrades is not System.upgrades
-
-    async def coordinator(self, scenario: Scenario, cluster: Cluster, timeout_s: float) -> str:
-        """Return the name of the node that a fault with the target "coordinator" hits: by default, the leader.
-
-        Raises:
-            HarnessError: `leader` failed, or named no node that is in service.
-        """
-        leader = await call(self.leader)
-        if leader is None or leader not in cluster.nodes:
-            raise HarnessError(f"{self.name} names no leader among its nodes")
-        return leader

@@ -82,8 +82,9 @@ async def cluster_on(
         raise HarnessError(f"membership needs `remove_node`, `add_node` and `members`; give {system.name} all three")
     if Capability.MEMBERSHIP in users and len(system.nodes) < MEMBERS_MIN:
         raise HarnessError(f"membership needs {MEMBERS_MIN} nodes, and {system.name} has {len(system.nodes)}")
-    if (step := users.get(Capability.RELEASES) or users.get(Capability.VERSIONS)) and not system.has_upgrades:
-        raise HarnessError(f"{step} needs a plug-in that can upgrade its nodes; give {system.name} `upgrades`")
+    step = users.get(Capability.RELEASES) or users.get(Capability.VERSIONS)
+    if step and not system.harness_extension.upgrades:
+        raise HarnessError(f"{step} is only for Amberio's own nodes; give {system.name} a fault of its own")
     if (proxied := users.get(Capability.PROXIES)) and (filtered := users.get(Capability.PACKET_FILTER)):
         raise HarnessError(f"{filtered} needs packet filters, and {proxied} needs proxies; give each a run of its own")
     return _cluster_class(backend, system, scenario)(system, run_paths, set(needs.values()), keep=keep)

@@ -18,7 +18,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from checker.history import Fault
-from tracegen.core.calling import task_group, together
+from tracegen.core.calling import call, task_group, together
 from tracegen.core.cluster import PluginCluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import ANY_EVENT, Capability, FaultSpec
@@ -130,6 +130,16 @@ class Schedule(ABC):
 
         return [inject_all(self._triggers.watcher), self._triggers.watcher.run()] if self._triggers else injections
 
+    async def _coordinator(self, timeout_s: float) -> str:
+        """Return the node that a fault with the target "coordinator" hits, or raise `HarnessError` if there is none."""
+        system, cluster = self._system, self._context.cluster
+        if (find := system.harness_extension.coordinator) and (node := await find(self._scenario, cluster, timeout_s)):
+            return node
+        leader = await call(system.leader)
+        if leader is None or leader not in cluster.nodes:
+            raise HarnessError(f"{system.name} names no leader among its nodes")
+        return leader
+
     async def _inject(self, fault: PlannedFault) -> Fault:
         system, context, own = self._system, self._context, None
         if function := system.own_faults().get(fault.spec.nemesis):
@@ -145,7 +155,7 @@ class Schedule(ABC):
             fault,
             context.cluster,
             context.recorder,
-            partial(system.coordinator, self._scenario, context.cluster, timeout_s),
+            partial(self._coordinator, timeout_s),
             lambda text: self.active.update({fault.name: text}),
             self.timetable,
             own,
@@ -399,7 +409,7 @@ class RotatingSchedule(Schedule):
         leader, own = None, self._system.own_faults()
         with suppress(HarnessError):  # it has none, or there is an election
             if kind not in own:
-                leader = await self._system.coordinator(self._scenario, self._cluster, COORDINATOR_TIMEOUT_S)
+                leader = await self._coordinator(COORDINATOR_TIMEOUT_S)
         seed = f"{self._scenario.seed}/fault/{self._count + 1}"
         hits_leader = (self._turns_of[kind] + self._scenario.seed) % 2 == 0  # a short run has few turns of each kind
         if (first := self._draw(kind, self._count + 1, seed, leader if hits_leader else None)) is None:

@@ -15,7 +15,8 @@ import msgspec
 
 from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
-from tracegen.core.system import MEMBERSHIP_HOOKS, Call, Client, Node, System
+from tracegen.core.member_changes import MEMBERSHIP_HOOKS
+from tracegen.core.system import Call, Client, Node, System
 from tracegen.runner.scenario_file import read_toml
 from tracegen.systems.templates import RequestTemplate, Variables, render
 

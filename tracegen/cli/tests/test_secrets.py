@@ -26,6 +26,7 @@ duration_s = 0.0
 """
 PLUGIN = f'''
 import json, os, signal, urllib.parse
+from dataclasses import replace
 from tracegen.systems.loading import TOY
 from tracegen.systems.toy import system
 
@@ -60,10 +61,14 @@ class Leaky(system.ToySystem):
             raise self.errors.pop()
         return super().client(node)
 
-    def running_origin(self, *arguments):
+    @property
+    def harness_extension(self):
+        return replace(super().harness_extension, running_origin=self.origin)
+
+    def origin(self, *arguments):
         if self.options["end"] == "bug":
             raise ValueError(self.told())
-        return super().running_origin(*arguments)
+        return super().harness_extension.running_origin(*arguments)
 '''
 APPLICATION = f"""
 model = "register"
