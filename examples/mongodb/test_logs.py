@@ -5,15 +5,14 @@ No test here needs mongod. Fetch the spec first, as README.md describes.
 
 import json
 import runpy
+import subprocess
+import sys
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-
-from checker.verdict import Verdict
-from checker.verify import Options, verify
 
 EXAMPLE = Path(__file__).parent
 NODES = ("n1", "n2", "n3")
@@ -112,12 +111,17 @@ def events(*parts: list[Line], journal: bool = True) -> list[tuple[str, str, int
     ]
 
 
-def check(run: Path, parts: Iterable[list[Line]]) -> Verdict:
+def check(run: Path, parts: Iterable[list[Line]]) -> tuple[str, list[str], list[str]]:
+    """Run `checker verify`, and return its status, its reasons for not checking, and the refused actions."""
     (run / "logs").mkdir()
     for record in records(parts):
         with (run / f"logs/{record.pop('$file')}.log").open("a") as log:
             print(json.dumps(record), file=log)
-    return verify(run, Options(EXAMPLE / "manifest.toml"))
+    command = [sys.executable, "-m", "checker", "verify", run, "--manifest", EXAMPLE / "manifest.toml", "--json"]
+    verdict = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=False).stdout)
+    reasons = [reason for each in verdict["checks"] for reason in each["reasons"]]
+    actions = [anomaly["event"]["action"] for each in verdict["checks"] for anomaly in each["anomalies"]]
+    return verdict["status"], reasons, actions
 
 
 def test_a_failover_becomes_events_with_indices_and_intervals() -> None:
@@ -155,13 +159,11 @@ def test_an_entry_that_a_crashed_primary_has_lost_counts_only_if_it_was_committe
 
 
 def test_the_spec_accepts_a_failover_with_a_late_commit_and_a_rollback(tmp_path: Path) -> None:
-    verdict = check(tmp_path, FAILOVER.values())
-    assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
+    assert check(tmp_path, FAILOVER.values()) == ("accepted", [], [])
 
 
 @pytest.mark.parametrize("forgery", FORGERIES)
 def test_the_spec_refuses_a_forged_log(forgery: str, tmp_path: Path) -> None:
     changes, kind = FORGERIES[forgery]
-    verdict = check(tmp_path, (FAILOVER | changes).values())
-    assert verdict.status == "refused", verdict.reasons
-    assert [anomaly.event and anomaly.event.action for anomaly in verdict.anomalies] == [kind]
+    status, reasons, actions = check(tmp_path, (FAILOVER | changes).values())
+    assert (status, actions) == ("refused", [kind]), reasons

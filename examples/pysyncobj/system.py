@@ -1,6 +1,5 @@
 """The plug-in for node.py, a key-value server on the Raft library PySyncObj: `tracegen run --system pysyncobj`."""
 
-import asyncio
 import json
 import socket
 from collections.abc import Mapping, Sequence
@@ -10,7 +9,7 @@ from typing import Any
 
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import Call, Client, Node, System
-from tracegen.systems.application.dependencies import read_dependencies
+from tracegen.systems.dependencies import python_for
 
 VERSIONS = ("0.3.17", "0.3.11")
 LIMITS = {
@@ -45,8 +44,7 @@ class PySyncObj(System):
         for name, allowed in LIMITS.items():
             if not self.options[name].isdecimal() or int(self.options[name]) not in allowed:
                 raise HarnessError(f"{name} is {self.options[name]!r}; use {allowed[0]} to {allowed[-1]}")
-        dependencies = read_dependencies(self.folder / "node.py", {"pysyncobj": self.version()})
-        self._python = asyncio.run(dependencies.install())
+        self._python = python_for(self.folder / "node.py", {"pysyncobj": self.version()})
 
     def command(self, node: Node) -> list[object]:
         settings = {

@@ -1,6 +1,5 @@
 """The specs of examples/pysyncobj and examples/redis-cluster accept correct steps, and refuse wrong ones."""
 
-import asyncio
 import json
 import subprocess
 import sys
@@ -13,7 +12,7 @@ from checker.testing import assert_trace
 from integration.support.packages import ROOT, need
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node
-from tracegen.systems.application.dependencies import read_dependencies
+from tracegen.systems.dependencies import python_for
 from tracegen.systems.loading import load
 from tracegen.systems.tests.support import run_system
 
@@ -102,8 +101,7 @@ def test_raft_refuses_the_deletion_of_an_entry_that_the_leader_has(tmp_path: Pat
 
 def test_the_reproduction_for_pysyncobj_prints_what_its_page_says() -> None:
     script = EXAMPLES / "pysyncobj/reproduce.py"
-    python = asyncio.run(read_dependencies(script, {}).install())
-    output = subprocess.check_output([python, script], text=True, timeout=600)
+    output = subprocess.check_output([python_for(script, {}), script], text=True, timeout=600)
     assert f"python reproduce.py\n{output}```" in (EXAMPLES / "FOUND.md").read_text(encoding="utf-8")
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from ci.reference.architecture import PACKAGES, layers
+from tracegen.core import system
 
 ROOT = Path(__file__).resolve().parents[2]
 FILES_MAX = 30
@@ -45,6 +46,23 @@ def test_amberio_specific_names_appear_only_in_amberios_packages(what: str) -> N
     found = [file for file in files if re.search(AMBERIOS_OWN[what], file.read_text(encoding="utf-8"))]
     assert found, "the pattern is out of date"
     assert [file for file in found if "amberio" not in file.relative_to(ROOT).parts] == []
+
+
+def test_examples_import_only_names_that_the_manual_shows() -> None:
+    """A name is public if `tracegen.core.system` exports it, or if a page for users has both it and its module."""
+    pages = [page for page in (ROOT / "docs").glob("*/*.md") if page.parent.name != "internals"]
+    shown = [set(re.findall(r"\w+(?:\.\w+)*", page.read_text(encoding="utf-8"))) for page in pages]
+    shown.append({system.__name__, *system.__all__})
+    private = [
+        f"{file.relative_to(ROOT)}: {module} {alias.name}"
+        for file in sources("examples")
+        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+        if isinstance(node, ast.Import | ast.ImportFrom)
+        for alias in node.names
+        if (module := getattr(node, "module", None) or alias.name).partition(".")[0] in (*PACKAGES, "integration", "ci")
+        and not any({module, alias.name} <= words for words in shown)
+    ]
+    assert private == []
 
 
 def runs_for_ever(function: ast.AST) -> bool:

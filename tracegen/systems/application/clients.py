@@ -31,7 +31,6 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted
 from tracegen.runner.scenario_file import read_toml
 from tracegen.systems.application import fork_server
-from tracegen.systems.application.dependencies import read_dependencies
 from tracegen.systems.application.description import (
     FUNCTIONS,
     Command,
@@ -41,6 +40,7 @@ from tracegen.systems.application.description import (
     parse_description,
 )
 from tracegen.systems.application.models import Reply
+from tracegen.systems.dependencies import read_dependencies
 from tracegen.systems.templates import RESPONSE_BYTES_MAX, Variables, render
 
 INHERITED: Final = re.compile(

@@ -9,7 +9,7 @@ import pytest
 from tracegen.cli.options import read_seeds
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import Address
-from tracegen.systems.application.dependencies import read_dependencies
+from tracegen.systems.dependencies import read_dependencies
 from tracegen.systems.loading import load, load_scenario
 from tracegen.systems.templates import RequestTemplate
 

@@ -13,8 +13,8 @@ from checker.history.model import check_history
 from checker.operations import History, Outcome
 from tracegen.core.errors import HarnessError
 from tracegen.systems.application.clients import Bucket, open_application
-from tracegen.systems.application.dependencies import read_dependencies
 from tracegen.systems.application.models import MODELS, Call, Reply
+from tracegen.systems.dependencies import read_dependencies
 
 pytestmark = pytest.mark.gate
 PYTHON = "import os\ndef add(bucket, value): pass\ndef read(bucket): return []\n"

@@ -1,4 +1,4 @@
-"""Builds the Python environment that a description asks for in its inline script metadata (PEP 723), with uv."""
+"""Builds the Python environment that a script asks for in its inline metadata (PEP 723), with uv."""
 
 import asyncio
 import hashlib
@@ -79,6 +79,14 @@ def read_dependencies(file: Path, versions: Mapping[str, str]) -> Dependencies:
     except (ValueError, msgspec.ValidationError) as error:
         raise HarnessError(f"{file}: cannot read the dependencies in `# /// script`: {error}") from None
     return Dependencies(block, tuple(packages))
+
+
+def python_for(script: Path, versions: Mapping[str, str]) -> str:
+    """Return the Python of a cached environment that has a script's dependencies, and build it if necessary.
+
+    `versions` overrides the versions of some of the packages. Raises `HarnessError` if they cannot be installed.
+    """
+    return asyncio.run(read_dependencies(script, versions).install())
 
 
 def _write_atomically(file: Path, text: str) -> None:
