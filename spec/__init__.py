@@ -1,1 +1,1 @@
-"""The specs are installed as the data package `amberio_spec`; `checker.resources.specs` finds it."""
+"""The specs are installed as the data package `amberio_spec`; `checker.support.resources.specs` finds it."""

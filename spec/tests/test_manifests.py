@@ -13,9 +13,9 @@ from typing import Final
 import pytest
 
 from checker.cli.model import SPECS
-from checker.modelcheck.model import BoundedModel, read_suites
 from checker.replay.driver import driver_of
 from checker.replay.obligations import replaced_definitions
+from checker.specs.modelcheck.model import BoundedModel, read_suites
 from checker.tla import expression as ex
 from checker.tla import temporal, tla_source, tlc, tlc_config
 from checker.tla.actions import free_actions

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from checker.cli.model import SPECS
-from checker.modelcheck.model import module_folders
 from checker.replay.trace_data import data_module
+from checker.specs.modelcheck.model import module_folders
 from checker.tla import tlc
 from checker.tla.libraries import module_texts, write_modules
 from checker.trace import manifest as manifests

@@ -5,7 +5,7 @@ from typing import Final
 import pytest
 
 from checker.cli.model import SPECS
-from checker.modelcheck import model, results
+from checker.specs.modelcheck import model, results
 from checker.tla import tla_source, tlc
 
 SUITES: Final = model.read_suites(SPECS)

@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 
 from checker.cli.model import SPECS
-from checker.modelcheck import model, results
+from checker.specs.modelcheck import model, results
 from checker.tla import tlc, tlc_config
 
 LAZY_FUNCTION: Final = "tlc2/value/impl/FcnLambdaValue"
