@@ -12,19 +12,21 @@
 (* must end in the same state.                                             *)
 (*                                                                         *)
 (* The lemma is about traces, so it relies on rules that hold for traces,  *)
-(* but not for Register, which allows more.  The rules on causes check the *)
+(* but not for Healing, which allows more.  The rules on causes check the  *)
 (* first one; nodes obey the others:                                       *)
 (*                                                                         *)
 (*  - a promise answers a prepare;                                         *)
+(*  - the reports that a Collect counts are caused by its own node's       *)
+(*    report of the tombstone, including any repeated ones;                *)
 (*  - a coordinator acknowledges a proposal before it begins the next one; *)
 (*  - after a restart, it starts over.                                     *)
 (*                                                                         *)
 (* If a node breaks these rules, its trace may be refused, although        *)
 (* another order of its events would have been accepted.  Nothing is ever  *)
-(* accepted wrongly, as what is accepted is a behaviour of Register in an  *)
+(* accepted wrongly, as what is accepted is a behaviour of Healing in an   *)
 (* order that the trace allows.  Two states count as the same if they      *)
-(* differ only in replies that will never be looked at again, by the same  *)
-(* three rules.                                                            *)
+(* differ only in what will never be looked at again, by the same four     *)
+(* rules: in some replies, and in the field `passed` of some reports.      *)
 (*                                                                         *)
 (* What nodes do with the origin is in separate variables, which each      *)
 (* node changes only for itself, and in facts that only grow.  So it       *)
@@ -126,14 +128,15 @@ OtherDo(s) ==
     \/ s[1] = "Floor" /\ Other!Floor(s[2], s[3], 1)
     \/ s[1] = "Restart" /\ Other!Restart(s[2])
 
+Proposes(s, b) == (s[1] = "Propose" /\ s[3] = b) \/ (s[1] = "Claim" /\ s[2] = b)
+
 (* Which edges a trace has between events of different nodes: the [event.*.causes] of the *)
 (* manifest.                                                                              *)
 Causes(a, b) ==
     \/ a[1] = "Prepare" /\ b[1] = "Promise" /\ a[3] = b[3]
     \/ a[1] = "Prepare" /\ b[1] = "Refuse" /\ b[3] = "prepare" /\ a[3] = b[4]
-    \/ a[1] \in {"Propose", "Claim"} /\ LET ballot == IF a[1] = "Claim" THEN a[2] ELSE a[3] IN
-           \/ b[1] \in {"Accept", "Adopt"} /\ ballot = b[3]
-           \/ b[1] = "Refuse" /\ b[3] = "accept" /\ ballot = b[4]
+    \/ b[1] \in {"Accept", "Adopt"} /\ Proposes(a, b[3])
+    \/ b[1] = "Refuse" /\ b[3] = "accept" /\ Proposes(a, b[4])
     \/ a[1] \in {"Promise", "Accept"} /\ b[1] = "Propose" /\ a[2] \in b[5]
            /\ b[3] = IF a[1] = "Promise" THEN a[3] ELSE proposed[a[3]].next
     \/ a[1] = "Accept" /\ b[1] = "Acknowledge" /\ a[2] \in b[4] /\ a[3] = b[3]
@@ -160,9 +163,23 @@ IfUseful(c, response, usedIn, proposedIn) ==
             /\ StillAt(c, response.accepted, usedIn, proposedIn)
     IN  IF toPropose \/ toAcknowledge THEN response ELSE NoReply
 
+(* Only Collect looks at `passed`, and it counts only reports that the tombstone's proposal has  *)
+(* caused.  So a read never serves to collect a ballot that is proposed concurrently with one of *)
+(* its reports, or later.  For every other tombstone, the same reports must clear it.            *)
+AreConcurrent(q, b) ==
+    \E one, other \in {first, second} : one[1] = "Report" /\ one[3] = q /\ Proposes(other, b)
+
+Sent(reports) == { [report EXCEPT !.passed = None] : report \in reports }
+
+SameReports(r, q) ==
+    /\ Sent(ReportsBy(r, q)) = Sent(Other!ReportsBy(r, q))
+    /\ ReportsBy(r, q) # {} => \A b \in DOMAIN proposed :
+           (proposed[b].head.versions = <<>> /\ ~AreConcurrent(q, b))
+               => Sent(Clearances(r, q, b)) = Sent(Other!Clearances(r, q, b))
+
 Same ==
-    /\ <<promised, accepted, head, used, proposed, reads>>
-           = <<promised2, accepted2, head2, used2, proposed2, reads2>>
+    /\ <<promised, accepted, head, used, proposed>> = <<promised2, accepted2, head2, used2, proposed2>>
+    /\ reads # reads2 => \A r \in Node, q \in Reads : SameReports(r, q)
     /\ \A c, r \in Node :
            IfUseful(c, reply[c][r], used, proposed) = IfUseful(c, reply2[c][r], used2, proposed2)
 
@@ -213,6 +230,16 @@ CommuteNext == Walk \/ TakeFirst \/ TakeSecond
 
 CommuteSpec == CommuteInit /\ [][CommuteNext]_commuteVars
 
+(* A view.  `passed` distinguishes states only by the promises with which a ballot is cleared. *)
+WithClearances ==
+    LET ballots == {Preferred} \cup UNION { OwnBallots(c) : c \in Coordinators }
+        Reduced(readsIn, Clearing(_, _, _)) ==
+            [q \in DOMAIN readsIn |-> [r \in DOMAIN readsIn[q] |->
+                <<Sent(readsIn[q][r]), [b \in ballots |-> { each.promised : each \in Clearing(r, q, b) }]>>]]
+    IN  <<promised, accepted, head, used, proposed, reply, Reduced(reads, Clearances),
+          promised2, accepted2, head2, used2, proposed2, reply2, Reduced(reads2, Other!Clearances),
+          asked, lost, restarts, first, second>>
+
 -----------------------------------------------------------------------------
 (* A step that did not cause another one did not enable it either. *)
 EnabledWithout ==
@@ -224,7 +251,7 @@ EnabledWithout ==
 (* If either order is possible, then both are, and lead to the same state. *)
 Commute ==
     (second # Nothing /\ (ENABLED Do(second) \/ ENABLED OtherDo(first)))
-        => ENABLED (Do(second) /\ OtherDo(first) /\ UNCHANGED lost /\ Same')
+        => ENABLED (Do(second) /\ OtherDo(first) /\ UNCHANGED <<lost, first, second>> /\ Same')
 
 THEOREM OneOrderOfATraceIsAsGoodAsAnyOther == CommuteSpec => [](EnabledWithout /\ Commute)
 =============================================================================
