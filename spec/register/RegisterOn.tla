@@ -65,7 +65,7 @@ OnInit ==
     /\ proposed = [b \in Matters(Ends[end]) |-> Ends[end].proposed[b]]
     /\ reply = Ends[end].reply
     /\ reads = <<>>
-    /\ disk = Ends[end].disk
+    /\ disk = [n \in OnNode |-> [Ends[end].disk[n] EXCEPT !.gatherings = {}]]
     /\ votes = [r \in OnNode |-> Witnessed(Ends[end], r)]
     /\ lineage = [b \in Matters(Ends[end]) |-> Remembered(Ends[end].proposed[b].head)]
     /\ start = [b \in Matters(Ends[end]) |-> 0]

@@ -51,10 +51,15 @@ MCReadBegins(q) ==
     /\ \A earlier \in ReadId : earlier < q => earlier \in DOMAIN readStart
     /\ HReadBegins(q)
 
+(* Reports, without what only Collect looks at: `passed`, and the promise beside a tombstone. *)
+ForReads(reports) ==
+    { [report EXCEPT !.passed = None, !.promised = IF report.accepted = None THEN @ ELSE None] :
+      report \in reports }
+
 (* At most one replica reports to a read twice: more would add many states, and show nothing new. *)
 MCReport(r, q) ==
     /\ ReportsBy(r, q) # {} =>
-           \A other \in group.replicas : Cardinality(ReportsBy(other, q)) <= 1
+           \A other \in group.replicas : Cardinality(ForReads(ReportsBy(other, q))) <= 1
     /\ HReport(r, q)
 
 MCRestart(n) ==
@@ -80,6 +85,11 @@ MCNext ==
                  \/ \E r \in Replicas : Collects /\ HCollect(r, q, counted)
 
 MCSpec == MCInit /\ [][MCNext]_modelVars
+
+(* A view for models in which no replica collects.  States that it merges have the same steps. *)
+WithoutCollection ==
+    <<group, promised, accepted, head, used, proposed, reply, disk, history, restarts,
+      [q \in DOMAIN reads |-> [r \in DOMAIN reads[q] |-> ForReads(reads[q][r])]]>>
 
 -----------------------------------------------------------------------------
 (* The promises, each by its name. *)

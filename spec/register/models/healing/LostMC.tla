@@ -41,7 +41,7 @@ MCNotify(s, n) ==
     /\ UNCHANGED history
 
 MCBack(n, counted) ==
-    /\ Back(n, Question(n), counted)
+    /\ \E q \in DOMAIN reads : Back(n, q, counted)
     /\ UNCHANGED history
 
 ComesBack ==
