@@ -246,6 +246,8 @@ HaveAllReported(v, q, b, counted) ==
     /\ counted = v.source.replicas
     /\ counted \subseteq ReportersIn(v, q, b) \cup ReportersIn(v, q, None)
 
+(* `forgotten` excuses a receiver, so it takes only the promise of the row itself.  A higher one *)
+(* that Collect takes over belongs to another replica, and counts when that one collects.        *)
 MovingCollect(r, q, b, counted) ==
     /\ Once(\E e \in DOMAIN epochs : HaveAllReported(epochs[e], q, b, counted))
     /\ Collect(r, q, b, counted)
@@ -282,7 +284,7 @@ MovingBack(n, q, counted) ==
     /\ group = Recovering(n, gathered[n], counted)
     /\ IF n \in group.replicas
        THEN HasEnough(n, gathered[n], counted \cap ReportersIn(gathered[n], q, None))
-       ELSE q \in DOMAIN reads /\ Max(past[n].voted, past[n].arrived) <= gathered[n].epoch
+       ELSE Max(past[n].voted, past[n].arrived) <= gathered[n].epoch
     /\ Back(n, q, counted)
     /\ Recovers(n, gathered[n])
 

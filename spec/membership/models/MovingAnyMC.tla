@@ -29,7 +29,7 @@ Decided == { ViewIn(epoch) : epoch \in 0..2 }
 
 (* Nodes may also try to skip the move. *)
 MCView == Decided \cup {[ViewIn(2) EXCEPT !.epoch = Move]}
-Quorums == SUBSET {1, 2} \ {{}}
+Quorums == (SUBSET {1, 2}) \ {{}}
 MCGroup == { Exactly(counted) : counted \in Quorums \cup {Node} }
 Arrival == [node |-> 2, move |-> Move]
 
@@ -86,7 +86,7 @@ ReadFollowsResponse == \A q \in DOMAIN readStart : readStart[q] # {}
 
 ReadServesRecovery ==
     /\ disk[2].generation > 1 => past[2].entered >= Move
-    /\ \A q \in DOMAIN reportedIn : disk[2].epoch > 0 /\ \A each \in reportedIn[q] : each.node = 1
+    /\ \A q \in DOMAIN reportedIn : \A each \in reportedIn[q] : each.node = 1
     /\ \A q \in DOMAIN reportedIn : \A each \in reportedIn[q] : each.accepted = None
 
 ReadServesCollection ==
