@@ -99,12 +99,13 @@ HealNext ==
 HealSpec == HealInit /\ [][HealNext]_modelVars
 
 (* A view.  Each replica reports once to a read (Ask), and Collect needs all these reports.  So *)
-(* of the promises that are reported beside a head, only the highest can matter.                *)
+(* of the promises beside a head, only the highest matters, and only in the reads of ReadId.    *)
 WithHighestPromise ==
     LET Reduced(reports) == { [each EXCEPT !.promised = IF each.accepted = None THEN @ ELSE None] : each \in reports }
         Highest(q) == Most({None} \cup { each.promised : each \in UNION { reads[q][r] : r \in DOMAIN reads[q] } })
     IN  <<group, promised, accepted, head, used, proposed, reply, disk, history, restarts,
-          [q \in DOMAIN reads |-> <<[r \in DOMAIN reads[q] |-> Reduced(reads[q][r])], Highest(q)>>]>>
+          [q \in DOMAIN reads |-> [r \in DOMAIN reads[q] |-> Reduced(reads[q][r])]],
+          [q \in ReadId \cap DOMAIN reads |-> Highest(q)]>>
 
 THEOREM WhatIsForgottenStaysDeleted == HealSpec => []Promises
 
