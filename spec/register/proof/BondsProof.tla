@@ -11,7 +11,7 @@ USE DEF None, Typed
 
 LEMMA ReportTypes ==
     ASSUME Structure, NEW r \in Node, NEW q, NEW m \in ReportsBy(r, q)
-    PROVE  q \in DOMAIN reads /\ m.accepted \in Nat /\ m.promised \in Nat /\ m.generation \in Nat
+    PROVE  q \in DOMAIN reads /\ m.accepted \in Nat /\ m.promised \in Nat /\ m.generation \in Nat /\ m.passed \in Nat
 <1>1. q \in DOMAIN reads BY DEF ReportsBy, Reports
 <1> QED BY <1>1 DEF Structure, ReportsOK
 
@@ -24,14 +24,14 @@ LEMMA StillUpheld ==
 <1>1. n \in Node /\ R \subseteq Node BY StepTypes, SameQuorums
 <1>2. \A s \in R \cup {n} : ~Behind(s) => promised[s] >= b /\ (~Loses(s) => promised'[s] >= b)
   BY <1>1, StepTypes DEF Upholds, Effects, AcceptorsMove
-<1>3. CASE Loses(n) BY <1>1, <1>3 DEF Upholds, Effects, DisksMove, Record, RecordGathered
+<1>3. CASE Loses(n) BY <1>1, <1>3 DEF Upholds, Effects, DisksMove
 <1>4. CASE ~Loses(n) /\ ~Behind(n) BY <1>1, <1>2, <1>4 DEF Upholds, Effects, DisksMove
 <1>5. CASE Behind(n) /\ Behind(n)'
   <2>1. \A s \in R : reply'[n][s] = NoReply \/ reply'[n][s].promised >= b
     BY <1>1, <1>2, <1>5 DEF Upholds, Effects, RepliesMove, MayAnswer, KeepsDisk, StateOf
-  <2>2. \A q \in gathered'[n] : q \in DOMAIN reads' /\ (q \in DOMAIN reads => q \in gathered[n])
-    BY <1>1, ReadsBegin DEF Record, RecordGathered, Bookkeeping, GathersAreRecorded
-  <2>3. \A s \in R, q \in gathered'[n] : \A m \in ReportsBy(s, q)' : m.accepted = 0 => m.promised >= b
+  <2>2. \A q \in disk'[n].gatherings : q \in DOMAIN reads' /\ (q \in DOMAIN reads => q \in disk[n].gatherings)
+    BY <1>1, ReadsBegin DEF Effects, DisksMove, Structure, GatheringsOK
+  <2>3. \A s \in R, q \in disk'[n].gatherings : \A m \in ReportsBy(s, q)' : m.accepted = 0 => m.promised >= b
     BY <1>1, <1>2, <1>5, <2>2 DEF Upholds, Effects, ReadsMove, MayReport, ReportOf
   <2> QED BY <1>5, <2>1, <2>3 DEF Upholds
 <1>6. CASE Returns(n) /\ Rejoins(n)
@@ -40,7 +40,7 @@ LEMMA StillUpheld ==
     BY <2>1 DEF TakesOver, AreEnough, HasPromises
   <2> QED BY <1>1, <1>6, <2>2, EmptyReply, StepTypes DEF Upholds, Returns
 <1>7. CASE Returns(n) /\ ~Rejoins(n)
-  <2>1. \E q \in gathered[n], s \in R : \E m \in ReportsBy(s, q) : m.accepted = 0 /\ m.promised <= promised'[n]
+  <2>1. \E q \in disk[n].gatherings, s \in R : \E m \in ReportsBy(s, q) : m.accepted = 0 /\ m.promised <= promised'[n]
     BY <1>1, <1>7, Returning, Zenon DEF AreEnough
   <2> QED BY <1>1, <1>7, <2>1, ReportTypes, StepTypes DEF Upholds, Returns
 <1> QED BY <1>3, <1>4, <1>5, <1>6, <1>7 DEF Returns

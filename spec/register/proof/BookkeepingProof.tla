@@ -8,7 +8,7 @@ EXTENDS StructureProof
 USE DEF None, Typed
 
 (* What the lemmas from here on assume about a step. *)
-IsStep == Structure /\ Structure' /\ Bookkeeping /\ Effects /\ Record /\ Rules
+IsStep == Structure /\ Structure' /\ Bookkeeping /\ Effects /\ Record
 
 LEMMA Afterwards == Structure' => Typed' /\ ChosenByQuorums'
 <1>1. Structure => Typed /\ ChosenByQuorums BY Types, Choosing
@@ -57,17 +57,20 @@ BY RejoinTakesOver DEF IsStep, Rejoins
 LEMMA Returning ==
     ASSUME IsStep, NEW n \in Node, Returns(n), ~Rejoins(n)
     PROVE  /\ accepted'[n] = None
-           /\ \E q \in gathered[n], Q \in SUBSET group.replicas :
+           /\ \E q \in disk[n].gatherings, Q \in SUBSET group.replicas :
                   /\ AreEnough(n, Q)
                   /\ \A s \in Q : \E m \in ReportsBy(s, q) :
                          m.accepted = None /\ m.promised <= promised'[n] /\ m.generation <= head'[n].generation
-<1>1. PICK q \in gathered[n], counted \in SUBSET Node : Back(n, q, counted) BY DEF IsStep, Rules, BackUsesItsOwnRead
+<1>1. PICK q, counted : Back(n, q, counted) BY DEF IsStep, Effects, DisksMove, GoesBack
 <1>2. PICK Q \in SUBSET group.replicas, b \in Nat, g \in Nat : TakesFloor(n, q, Q, b, g)
   BY <1>1, BackTakesFloor DEF IsStep
 <1>3. promised'[n] = b /\ head'[n].generation = g
   BY <1>2, VacantHeads DEF TakesFloor, IsStep, Structure, Durable, NodesOK
-<1>4. accepted'[n] = 0 BY <1>1, StepTypes DEF Back, Returns
+<1>4. accepted'[n] = 0 /\ q \in disk[n].gatherings BY <1>1, StepTypes DEF Back, Returns
 <1> QED BY <1>2, <1>3, <1>4 DEF TakesFloor
+
+LEMMA Emptying == ASSUME IsStep, NEW r \in Node, Forgets(r) PROVE accepted[r] # None /\ accepted'[r] = None
+BY DEF IsStep, Forgets, Collect, Structure, Durable, NodesOK
 
 (* A new vote respects the replica's promise, or is the ballot at which the replica returns. *)
 LEMMA NewVote ==
@@ -80,7 +83,7 @@ LEMMA NewVote ==
   <2>2. v = promised'[r] /\ v > promised[r] BY <1>1, <2>1, HeldByAQuorum DEF TakesOver, HasVoted
   <2> QED BY <1>1, <2>2, StepTypes
 <1>3. CASE Accepts(r) BY <1>1, <1>3, StepTypes DEF Accepts
-<1>4. ~Stays(r) /\ ~Forgets(r) BY <1>1 DEF Stays, Forgets, IsStep, Bookkeeping, VotesAreRecorded, VotesAreRecordedOf
+<1>4. ~Stays(r) /\ ~Forgets(r) BY <1>1, Emptying DEF Stays, IsStep, Bookkeeping, VotesAreRecorded, VotesAreRecordedOf
 <1>5. Returns(r) => Rejoins(r) BY <1>1, Returning
 <1>6. promised'[r] # 0 BY <1>1, StepTypes
 <1> QED BY <1>1, <1>2, <1>3, <1>4, <1>5, <1>6 DEF IsStep, Effects, AcceptorsMove
@@ -112,21 +115,20 @@ LEMMA ReadsBegin ==
     ASSUME IsStep
     PROVE  /\ DOMAIN reads \subseteq DOMAIN reads'
            /\ \A q \in DOMAIN reads' :
-                  /\ proposedBefore'[q] = IF q \in DOMAIN reads THEN proposedBefore[q] ELSE Proposals
                   /\ chosenBefore'[q] = IF q \in DOMAIN reads THEN chosenBefore[q] ELSE ChosenBallots
-                  /\ proposedBefore'[q] \subseteq Proposals /\ chosenBefore'[q] \subseteq ChosenBallots
+                  /\ chosenBefore'[q] \subseteq ChosenBallots
 BY Filling DEF IsStep, Record, RecordStarts, Bookkeeping, ReadsAreRecorded, Effects, ReadsMove
 
 LEMMA GathersStayRecorded == ASSUME IsStep PROVE GathersAreRecorded'
 <1> USE DEF IsStep
-<1> SUFFICES ASSUME NEW n \in group.replicas, n \in Node, NEW q \in gathered'[n]
-             PROVE  q \in DOMAIN reads' /\ (Behind(n)' => FencedByAll(n)' /\ votes'[n] \subseteq chosenBefore'[q])
+<1> SUFFICES ASSUME NEW n \in group.replicas, n \in Node, NEW q \in disk'[n].gatherings
+             PROVE  Behind(n)' => FencedByAll(n)' /\ votes'[n] \subseteq chosenBefore'[q]
   BY StepTypes DEF GathersAreRecorded
-<1>1. ~Loses(n) /\ (q \in gathered[n] \/ (BeginsToGather(n) /\ q \in DOMAIN reads' /\ q \notin DOMAIN reads))
-  BY DEF Record, RecordGathered
+<1>1. ~Loses(n) /\ (q \in disk[n].gatherings \/ (BeginsToGather(n) /\ q \in DOMAIN reads' /\ q \notin DOMAIN reads))
+  BY DEF Effects, DisksMove
 <1>2. Behind(n)' => votes'[n] \subseteq votes[n] BY NewVote
 <1>3. BeginsToGather(n) => votes'[n] \subseteq ChosenBallots BY DEF Record, RecordVotes
-<1> QED BY <1>1, <1>2, <1>3, ReadsBegin DEF Effects, DisksMove, Bookkeeping, GathersAreRecorded
+<1> QED BY <1>1, <1>2, <1>3, ReadsBegin DEF Effects, DisksMove, Structure, GatheringsOK, Bookkeeping, GathersAreRecorded
 
 -----------------------------------------------------------------------------
 (* Lineages. *)
@@ -203,35 +205,18 @@ LEMMA StaleMeans ==
         \E c, r \in Node : reply[c][r].promised = b /\ 0 < reply[c][r].accepted /\ reply[c][r].accepted < v
 BY DEF StaleBallots, Replies
 
-LEMMA HighestStale ==
-    ASSUME Structure, NEW v
-    PROVE  LET most == Most({None} \cup StaleBallots(v)) IN most \in Nat /\ \A b \in StaleBallots(v) : b <= most
-<1> DEFINE f == [pair \in Node \X Node |-> reply[pair[1]][pair[2]].promised]
-           S == {0} \cup StaleBallots(v)
-<1>1. (\A pair \in Node \X Node : f[pair] \in Nat) /\ \A c, r \in Node : f[<<c, r>>] = reply[c][r].promised
-  BY ReplyTypes
-<1> HIDE DEF f
-<1>2. IsFiniteSet(Node \X Node) /\ <<group.preferred, group.preferred>> \in Node \X Node
-  BY NodesAreFinite, FS_Product DEF Structure, GroupOK
-<1>3. PICK x \in Node \X Node : \A y \in Node \X Node : f[y] <= f[x] BY <1>1, <1>2, Maximum, Zenon
-<1>4. \A c, r \in Node : f[<<c, r>>] \in 0..f[x] BY <1>1, <1>3
-<1>5. f[x] \in Nat /\ S \subseteq 0..f[x] /\ S # {} BY <1>1, <1>4, StaleMeans
-<1>6. PICK most \in S : \A b \in S : b <= most BY <1>5, BoundedMaximum, Zenon
-<1>7. Most(S) = most BY <1>5, <1>6, S \subseteq Nat, MostIsTheMaximum
-<1> QED BY <1>5, <1>6, <1>7
-
 LEMMA Forgetting ==
     ASSUME IsStep, NEW r \in Node, Forgets(r)
     PROVE  /\ accepted[r] \in Proposals /\ ~Behind(r) /\ proposed[accepted[r]].head.versions = <<>>
            /\ collected' = collected \cup {lineage[accepted[r]]}
            /\ head'[r].generation = Len(lineage[accepted[r]])
 <1> USE DEF IsStep
-<1>1. PICK q : Collect(r, q, accepted[r], group.replicas) BY DEF Rules, CollectUsesANewRead
+<1>1. PICK q : Collect(r, q, accepted[r], group.replicas) BY DEF Forgets
 <1>2. accepted[r] \in Proposals /\ head[r] = proposed[accepted[r]].head /\ head[r].generation \in Nat
-  BY DEF Forgets, Structure, Durable, AcceptorsOK, IsHeadOf, IsHead
+  BY Emptying DEF Structure, Durable, AcceptorsOK, IsHeadOf, IsHead
 <1>3. /\ \A s \in Node : Forgets(s) => s = r
       /\ head'[r] = Vacant(head[r].generation) /\ head[r].versions = <<>> /\ ~Behind(r)
-  BY <1>1 DEF Collect, Forgets, Structure, Durable, NodesOK, MayVote, Behind
+  BY <1>1, Emptying DEF Collect, Structure, Durable, NodesOK, MayVote, Behind
 <1>4. collected' = collected \cup {lineage[accepted[r]]} BY <1>3 DEF Record, RecordCollected
 <1> QED BY <1>2, <1>3, <1>4, VacantHeads, LineageTypes
 
@@ -248,6 +233,5 @@ LEMMA BookkeepingIsKept == ASSUME IsStep PROVE Bookkeeping'
 <1>5. \A line \in collected' : \E b \in Proposals : line = lineage[b] /\ proposed[b].head.versions = <<>>
   BY <1>3, Forgetting DEF Bookkeeping, OnlyTombstonesAreCollected
 <1>6. OnlyTombstonesAreCollected' BY <1>4, <1>5, LineagesGrow DEF OnlyTombstonesAreCollected, Effects, ProposalsGrow
-<1>7. BarriersOK' BY HighestStale DEF Bookkeeping, BarriersOK, Record, RecordBarriers
-<1> QED BY <1>1, <1>2, <1>6, <1>7, VotesStayRecorded, GathersStayRecorded DEF Bookkeeping
+<1> QED BY <1>1, <1>2, <1>6, VotesStayRecorded, GathersStayRecorded DEF Bookkeeping
 =============================================================================

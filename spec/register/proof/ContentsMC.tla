@@ -59,15 +59,14 @@ ContentsInit ==
 
 (* As in InvariantMC, a behaviour follows its script to any point, and then takes any steps. *)
 ContentsNext ==
-    /\ \/ script # <<>> /\ TakeWithClients(Head(script)) /\ script' = Tail(script) /\ steps' = steps
-       \/ steps < StepsMax /\ WithClients(HealingNext) /\ script' = <<>> /\ steps' = steps + 1
-    /\ Rules
+    \/ script # <<>> /\ TakeWithClients(Head(script)) /\ script' = Tail(script) /\ steps' = steps
+    \/ steps < StepsMax /\ WithClients(HealingNext) /\ script' = <<>> /\ steps' = steps + 1
 
 ContentsSpec == ContentsInit /\ [][ContentsNext]_contentsVars
 
 -----------------------------------------------------------------------------
 (* No script is stuck, so the states that it describes are reached. *)
-ScriptsTakeTheirSteps == script # <<>> => ENABLED (TakeWithClients(Head(script)) /\ Rules)
+ScriptsTakeTheirSteps == script # <<>> => ENABLED TakeWithClients(Head(script))
 
 (* HeadsAreFolds, with the heads that TLC cannot guess. *)
 HeadsAlong(line) ==

@@ -100,7 +100,7 @@ LEMMA AcknowledgementIsCurrent ==
 -----------------------------------------------------------------------------
 (* Steps of the protocol, and steps in which it stutters. *)
 
-LEMMA SafeStep == ASSUME Invariant, HealingNext, Record, Rules PROVE IsSafeStep /\ IsStep
+LEMMA SafeStep == ASSUME Invariant, HealingNext, Record PROVE IsSafeStep /\ IsStep
 BY HealingActions, StructureIsKept DEF Invariant, IsSafeStep, IsStep
 
 (* What a coordinator finds is an earlier proposal, or a vacant head. *)
@@ -180,7 +180,7 @@ LEMMA NewProposalIsDerived ==
   <2> QED BY <1>2, <1>5, <2>1, FoundIsEarlier
 <1> QED BY <1>3, <1>4, <1>5 DEF IsStep, Record, RecordLineage, ProposesWith, Ballot
 
-LEMMA Deciding == ASSUME Invariant, HeadsAreDerived, HealingNext, Record, Rules PROVE ChangesSeeTheLastWrite
+LEMMA Deciding == ASSUME Invariant, HeadsAreDerived, HealingNext, Record PROVE ChangesSeeTheLastWrite
 <1>1. IsSafeStep /\ IsStep /\ Structure /\ Bookkeeping /\ Coverage BY SafeStep DEF Invariant
 <1>2. SUFFICES ASSUME NEW c \in Node, NEW next \in Nat, NEW Q, NEW change, Propose(c, used[c], next, Q, change)
                PROVE  DecidesOnTheLastWrite(c, Q)
@@ -203,11 +203,10 @@ LEMMA Deciding == ASSUME Invariant, HeadsAreDerived, HealingNext, Record, Rules 
 -----------------------------------------------------------------------------
 (* All steps, including those of clients. *)
 
-IsProtocolStep == HealingNext /\ Record /\ Rules /\ UNCHANGED <<invoked, completed>>
+IsProtocolStep == HealingNext /\ Record /\ UNCHANGED <<invoked, completed>>
 IsRestingStep == UNCHANGED recordedVars /\ (ClientStep \/ UNCHANGED <<invoked, completed>>)
 
-LEMMA KindsOfSteps ==
-    [WithClients(HealingNext)]_operationVars /\ [Rules]_recordedVars => IsProtocolStep \/ IsRestingStep
+LEMMA KindsOfSteps == [WithClients(HealingNext)]_operationVars => IsProtocolStep \/ IsRestingStep
 BY DEF WithClients, operationVars, IsProtocolStep, IsRestingStep, ClientStep, Invoke, Complete
 
 LEMMA AnyStep == ASSUME Invariant, IsProtocolStep \/ IsRestingStep PROVE Invariant' /\ HistoryGrows
@@ -281,12 +280,11 @@ LEMMA ContentsInitially == Init /\ EmptyHistory /\ NoOperations => BothInvariant
 <1> QED BY <1>1, Initially, FS_EmptySet
         DEF BothInvariants, ContentsInvariant, HeadsAreDerived, InvocationsAreRecorded, ResponsesAreCurrent
 
-LEMMA ContentsInduction ==
-    BothInvariants /\ [WithClients(HealingNext)]_operationVars /\ [Rules]_recordedVars => BothInvariants'
+LEMMA ContentsInduction == BothInvariants /\ [WithClients(HealingNext)]_operationVars => BothInvariants'
 BY KindsOfSteps, AnyStep, DerivationsAreKept, InvocationsStayRecorded, ResponsesStayCurrent
 DEF BothInvariants, ContentsInvariant
 
-LEMMA InvariantsHold == ClientHealingSpec /\ [][Rules]_recordedVars => []BothInvariants
+LEMMA InvariantsHold == ClientHealingSpec => []BothInvariants
 BY ContentsInitially, ContentsInduction, PTL DEF ClientHealingSpec
 
 -----------------------------------------------------------------------------
@@ -301,35 +299,29 @@ THEOREM ClientsForbidNoStep ==
   BY DEF WithClients, operationVars
 <1> QED BY <1>1, PTL DEF RecordedSpec, ClientSpec, RecordedHealingSpec, ClientHealingSpec
 
-(* A behaviour of Register is one of Healing that follows the rules and collects nothing. *)
-LEMMA RegisterIsHealing == ClientSpec => ClientHealingSpec /\ [][Rules]_recordedVars /\ []NothingIsCollected
-<1> DEFINE IsQuiet == Invariant /\ NoBarriers /\ NothingIsCollected
-<1>1. Init /\ EmptyHistory => IsQuiet BY Initially DEF EmptyHistory, NoBarriers, NothingIsCollected
+(* A behaviour of Register is one of Healing that collects nothing. *)
+LEMMA RegisterIsHealing == ClientSpec => ClientHealingSpec /\ []NothingIsCollected
+<1>1. Init /\ EmptyHistory => NothingIsCollected BY DEF EmptyHistory, NothingIsCollected
 <1>2. [WithClients(Next)]_operationVars => [WithClients(HealingNext)]_operationVars /\ [Next /\ Record]_recordedVars
   BY DEF WithClients, HealingNext, operationVars, ClientStep, Invoke, Complete
-<1>3. IsQuiet /\ [Next /\ Record]_recordedVars => IsQuiet' /\ [Rules]_recordedVars
-  <2>1. ASSUME IsQuiet, UNCHANGED recordedVars PROVE IsQuiet'
-    BY <2>1, Stuttering DEF NoBarriers, NothingIsCollected, recordedVars, allVars, history
-  <2>2. ASSUME IsQuiet, Next, Record PROVE IsQuiet' /\ Rules
-    <3>1. Rules /\ NoBarriers' /\ Invariant' BY <2>2, RegisterNeedsNoRules, Induction DEF HealingNext, Invariant
-    <3>2. accepted' = accepted \/ \E r \in Node, b \in Node \cup Proposals : accepted' = [accepted EXCEPT ![r] = b]
-      <4>1. CASE \E c \in Node : \E next, change : Claim(c, c, next, change) BY <4>1 DEF Claim
-      <4>2. CASE \E r \in Node, b \in DOMAIN proposed : Accept(r, b) \/ Adopt(r, b) BY <4>2 DEF Accept, Adopt, Proposals
-      <4> QED BY <2>2, <4>1, <4>2 DEF Next, Prepare, Propose, Acknowledge, Promise, Refuse, Report, Read, Restart, vars
-    <3>3. \A r \in Node : ~Forgets(r) BY <2>2, <3>2, Types, Numbers DEF Forgets, Invariant, Structure, Durable, NodesOK
-    <3>4. collected' = collected \cup { lineage[accepted[r]] : r \in { r \in Node : Forgets(r) } }
-      BY <2>2 DEF Record, RecordCollected
-    <3>5. collected' = collected BY <3>3, <3>4, Zenon
-    <3> QED BY <2>2, <3>1, <3>5 DEF NothingIsCollected
-  <2> QED BY <2>1, <2>2
-<1> QED BY <1>1, <1>2, <1>3, PTL DEF ClientSpec, ClientHealingSpec
+<1>3. BothInvariants /\ NothingIsCollected /\ [Next /\ Record]_recordedVars => NothingIsCollected'
+  <2> SUFFICES ASSUME Invariant, Next, Record PROVE collected' = collected
+    BY DEF BothInvariants, NothingIsCollected, recordedVars, allVars, history
+  <2>1. accepted' = accepted \/ \E r \in Node, b \in Node \cup Proposals : accepted' = [accepted EXCEPT ![r] = b]
+    <3>1. CASE \E c \in Node : \E next, change : Claim(c, c, next, change) BY <3>1 DEF Claim
+    <3>2. CASE \E r \in Node, b \in DOMAIN proposed : Accept(r, b) \/ Adopt(r, b) BY <3>2 DEF Accept, Adopt, Proposals
+    <3> QED BY <3>1, <3>2 DEF Next, Prepare, Propose, Acknowledge, Promise, Refuse, Report, Read, Restart, vars
+  <2>2. IsStep BY SafeStep DEF HealingNext
+  <2>3. \A r \in Node : ~Forgets(r) BY <2>1, <2>2, Emptying, Types, Numbers DEF Invariant, Structure, Durable, NodesOK
+  <2>4. collected' = collected \cup { lineage[accepted[r]] : r \in { r \in Node : Forgets(r) } }
+    BY DEF Record, RecordCollected
+  <2> QED BY <2>3, <2>4, Zenon
+<1> QED BY <1>1, <1>2, <1>3, InvariantsHold, PTL DEF ClientSpec, ClientHealingSpec
 
-(* Every behaviour of Healing that follows the three rules keeps the promises about contents. *)
-THEOREM HealingKeepsTheContents ==
-    ClientHealingSpec /\ [][Rules]_recordedVars => []ContentPromises /\ [][ChangesSeeTheLastWrite]_recordedVars
+(* Every behaviour of Healing keeps the promises about contents. *)
+THEOREM HealingKeepsTheContents == ClientHealingSpec => []ContentPromises /\ [][ChangesSeeTheLastWrite]_recordedVars
 <1>1. BothInvariants => ContentPromises BY PromisesFollow DEF BothInvariants
-<1>2. BothInvariants /\ [WithClients(HealingNext)]_operationVars /\ [Rules]_recordedVars =>
-          [ChangesSeeTheLastWrite]_recordedVars
+<1>2. BothInvariants /\ [WithClients(HealingNext)]_operationVars => [ChangesSeeTheLastWrite]_recordedVars
   BY KindsOfSteps, Deciding DEF BothInvariants, ContentsInvariant, IsProtocolStep, IsRestingStep
 <1> QED BY <1>1, <1>2, InvariantsHold, PTL DEF ClientHealingSpec
 

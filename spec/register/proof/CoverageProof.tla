@@ -77,10 +77,10 @@ LEMMA StillPassed ==
     ASSUME IsSafeStep, NEW r \in group.replicas, NEW b \in Proposals, HasPassed(r, b) PROVE HasPassed(r, b)'
 <1>1. IsBound(r, b) /\ b \in Nat /\ r \in Node /\ accepted'[r] \in Nat BY StepTypes DEF HasPassed
 <1>2. SUFFICES ASSUME accepted'[r] # 0, NEW v \in 1..b, IsBallot(v), accepted'[r] < v PROVE IsDead(v)'
-  BY <1>1, StillBound, SameQuorums DEF HasPassed
-<1>3. CASE Stays(r) BY <1>1, <1>2, <1>3, StillDead DEF Stays, HasPassed
+  BY <1>1, StillBound, SameQuorums DEF HasPassed, IsRecent
+<1>3. CASE Stays(r) BY <1>1, <1>2, <1>3, StillDead DEF Stays, HasPassed, IsRecent
 <1>4. CASE Rejoins(r) BY <1>1, <1>2, <1>4, RejoinOverlooksNothing, StillDead DEF Covers
-<1>5. ~Accepts(r) /\ ~Forgets(r) /\ promised'[r] # 0 BY <1>1, <1>2, AcceptsAboveBonds, StepTypes DEF Forgets
+<1>5. ~Accepts(r) /\ ~Forgets(r) /\ promised'[r] # 0 BY <1>1, <1>2, AcceptsAboveBonds, Emptying, StepTypes
 <1>6. Returns(r) => Rejoins(r) BY <1>1, <1>2, Returning
 <1> QED BY <1>1, <1>3, <1>4, <1>5, <1>6 DEF IsStep, Effects, AcceptorsMove
 
@@ -88,7 +88,7 @@ LEMMA StillPurged ==
     ASSUME IsSafeStep, NEW v \in Proposals, NEW limit, IsPurged(v, limit), ~IsDead(v)' PROVE IsPurged(v, limit)'
 <1>1. group' = group /\ \A r \in group.replicas : HasPassed(r, v)' BY StillPassed, StepTypes DEF IsPurged
 <1>2. v \in 1..v /\ IsBallot(v)' BY StepTypes
-<1>3. \A r \in group.replicas : ~(0 < accepted'[r] /\ accepted'[r] < v) BY <1>1, <1>2 DEF HasPassed
+<1>3. \A r \in group.replicas : ~(0 < accepted'[r] /\ accepted'[r] < v) BY <1>1, <1>2 DEF HasPassed, IsRecent
 <1>4. \A c, r \in Node : 0 < reply'[c][r].accepted /\ reply'[c][r].accepted < v => reply'[c][r] = reply[c][r]
   BY <1>3, EmptyReply DEF IsStep, Effects, RepliesMove, MayAnswer, StateOf
 <1>5. StaleBallots(v)' \subseteq StaleBallots(v) BY <1>4 DEF StaleBallots, Replies
@@ -103,28 +103,35 @@ LEMMA StillCovered ==
 -----------------------------------------------------------------------------
 (* The conjuncts of Coverage. *)
 
-(* Every replica has passed the tombstone, so no new reply is stale, and the barrier is above the *)
-(* old ones.                                                                                      *)
+(* Every replica has passed the tombstone, so no new reply is stale, and the collector's new *)
+(* promise is at least that of the old ones.                                                 *)
 LEMMA CollectCovers ==
-    ASSUME IsSafeStep, NEW r \in Node, Forgets(r), NEW v \in Proposals, v <= accepted[r],
-           NEW limit \in Nat, barrier'[r] <= limit
-    PROVE  Covers(None, head[r].generation, limit, v)'
+    ASSUME IsSafeStep, NEW r \in Node, Forgets(r), NEW v \in Proposals, v <= accepted[r], ~IsDead(v)
+    PROVE  Covers(accepted[r], head[r].generation, promised[r], v)'
 <1> DEFINE t == accepted[r]
-<1>1. t \in Proposals /\ lineage[t] \in collected' /\ head'[r].generation = Len(lineage[t]) BY Forgetting
-<1>2. t \in Nat /\ v \in 1..t /\ IsBallot(v) /\ Structure /\ Bookkeeping BY StepTypes DEF IsStep
-<1>3. PICK q \in DOMAIN reads : Collect(r, q, t, group.replicas) /\ t \in proposedBefore[q]
-  BY DEF IsStep, Rules, CollectUsesANewRead
-<1>4. \A s \in group.replicas : \E m \in ReportsBy(s, q) : m.accepted = t \/ (m.accepted = 0 /\ m.promised >= t)
-  BY <1>3 DEF Collect, HoldsNothingElse, ReportsBy, Reports
-<1>5. \A s \in group.replicas : HasPassed(s, t) BY <1>3, <1>4 DEF Coverage, ReportersHavePassed
-<1>6. \A s \in group.replicas : HasPassed(s, v) BY <1>2, <1>5, Bonding DEF HasPassed, BondFacts
-<1>7. \A b \in StaleBallots(v) : b \in Nat /\ b \in StaleBallots(t) BY <1>2, StaleMeans, ReplyTypes
-<1>8. barrier'[r] = Most({0} \cup StaleBallots(t)) BY DEF IsStep, Record, RecordBarriers
-<1>9. IsPurged(v, limit) BY <1>2, <1>6, <1>7, <1>8, HighestStale DEF IsPurged
-<1>10. IsDead(v) \/ IsPast(lineage[v], lineage[t]) BY <1>1, <1>2 DEF Coverage, NothingIsSkipped, Precedes
-<1>11. IsPast(lineage[v], lineage[t]) => IsErased(v, head[r].generation)'
-  BY <1>1, <1>2, LineagesGrow, LineageTypes, GapSize, Lengths DEF IsPast, IsErased
-<1> QED BY <1>2, <1>9, <1>10, <1>11, StillPurged, StillDead DEF Covers
+<1>1. /\ t \in Proposals /\ proposed[t].head.versions = <<>> /\ accepted'[r] = 0
+      /\ lineage[t] \in collected' /\ head'[r].generation = Len(lineage[t])
+  BY Forgetting, Emptying
+<1>2. t \in Nat /\ v \in 1..t /\ IsBallot(v) /\ Structure /\ Bookkeeping /\ promised'[r] \in Nat BY StepTypes DEF IsStep
+<1>3. PICK q \in DOMAIN reads :
+          \A s \in group.replicas : \E m \in ReportsBy(s, q) : m \in Clearances(s, q, t) /\ m.promised <= promised'[r]
+  BY <1>2, CollectTakesPromises DEF Forgets, TakesPromises, Structure, Durable, NodesOK
+<1>4. ASSUME NEW s \in group.replicas
+      PROVE  /\ HasPassed(s, v)
+             /\ \A c \in Node : reply[c][s].accepted \in 1..(v - 1) => reply[c][s].promised <= promised'[r]
+  <2>1. PICK m \in ReportsBy(s, q) : m.promised <= promised'[r] /\ (m.accepted = t \/ (m.accepted = 0 /\ m.passed >= t))
+    BY <1>3 DEF Clearances
+  <2>2. s \in Node /\ m.promised \in Nat /\ m.passed \in Nat BY <1>2, ReportTypes, Types
+  <2>3. PICK b \in Nat : v \in 1..b /\ HasReported(s, m, b) /\ (m.accepted = 0 \/ b = t)
+    BY <1>2, <2>1, <2>2 DEF Coverage, ReportersHavePassed, ReportedBallot
+  <2>4. HasPassed(s, v) BY <1>2, <2>3, Bonding DEF HasReported, HasPassed, IsRecent, BondFacts
+  <2> QED BY <1>1, <1>2, <2>1, <2>2, <2>3, <2>4, ReplyTypes DEF HasReported, IsRecent
+<1>5. \A c, s \in Node : s \notin group.replicas => reply[c][s] = NoReply BY <1>2 DEF Structure, RepliesOK, IsReplyOf
+<1>6. IsPurged(v, promised'[r]) BY <1>2, <1>4, <1>5, StaleMeans, EmptyReply, ReplyTypes DEF IsPurged
+<1>7. IsPast(lineage[v], lineage[t]) BY <1>1, <1>2 DEF Coverage, NothingIsSkipped, Precedes
+<1>8. IsErased(v, head[r].generation)'
+  BY <1>1, <1>2, <1>7, LineagesGrow, LineageTypes, GapSize, Lengths DEF IsPast, IsErased
+<1> QED BY <1>1, <1>2, <1>6, <1>8, StillPurged DEF Covers
 
 LEMMA ChosenMeans ==
     ASSUME Structure, NEW v \in ChosenBallots
@@ -138,13 +145,13 @@ LEMMA BackCovers ==
     PROVE  Covers(accepted'[n], head'[n].generation, promised'[n], v)
 <1>1. n \in Node /\ Structure /\ head'[n].generation \in Nat /\ promised'[n] \in Nat /\ group.replicas \subseteq Node
   BY StepTypes DEF IsStep
-<1>2. PICK q \in gathered[n], Q \in SUBSET group.replicas :
+<1>2. PICK q \in disk[n].gatherings, Q \in SUBSET group.replicas :
           /\ AreEnough(n, Q) /\ accepted'[n] = 0
           /\ \A s \in Q : \E m \in ReportsBy(s, q) :
                  m.accepted = 0 /\ m.promised <= promised'[n] /\ m.generation <= head'[n].generation
   BY <1>1, Returning, Zenon
 <1>3. q \in DOMAIN reads /\ v \in chosenBefore[q] /\ v \in ChosenBallots
-  BY DEF IsStep, Bookkeeping, GathersAreRecorded, ReadsAreRecorded, Returns
+  BY <1>1 DEF IsStep, Structure, GatheringsOK, Bookkeeping, GathersAreRecorded, ReadsAreRecorded, Returns
 <1>4. PICK s \in Q : v \in votes[s] BY <1>1, <1>2, <1>3, ChosenMeans DEF AreEnough
 <1>5. PICK m \in ReportsBy(s, q) :
           Covers(0, m.generation, m.promised, v) /\ m.promised <= promised'[n] /\ m.generation <= head'[n].generation
@@ -152,43 +159,27 @@ LEMMA BackCovers ==
 <1> QED BY <1>1, <1>2, <1>5, ReportTypes, CoversMore
 
 LEMMA AcceptorsStillCover == ASSUME IsSafeStep PROVE AcceptorsCover'
-<1> DEFINE Limit(r) == Max(promised[r], barrier[r])
-<1> SUFFICES ASSUME NEW r \in group.replicas, r \in Node, NEW v \in votes'[r], ~Behind(r)'
-             PROVE  Covers(accepted[r], head[r].generation, Limit(r), v)'
-  BY StepTypes DEF AcceptorsCover
-<1>1. SUFFICES ASSUME v \in votes[r] PROVE Covers(accepted[r], head[r].generation, Limit(r), v)'
+<1> SUFFICES ASSUME NEW r \in group.replicas, r \in Node, NEW v \in votes'[r], ~Behind(r)', ~IsDead(v)'
+             PROVE  Covers(accepted[r], head[r].generation, promised[r], v)'
+  BY StepTypes DEF AcceptorsCover, Covers
+<1>1. SUFFICES ASSUME v \in votes[r] PROVE Covers(accepted[r], head[r].generation, promised[r], v)'
   BY NewVote, StepTypes DEF Covers
-<1>2. v \in Proposals /\ v \in Nat /\ v \in 1..v /\ IsBound(r, v) BY <1>1, VoteTypes
-<1>3. /\ barrier[r] \in Nat /\ barrier'[r] \in Nat /\ promised[r] \in Nat /\ promised'[r] \in Nat
-      /\ head[r].generation \in Nat /\ head'[r].generation \in Nat
-  BY BookkeepingIsKept, StepTypes DEF IsStep, Bookkeeping, BarriersOK
-<1>4. Limit(r)' \in Nat /\ promised'[r] <= Limit(r)' /\ barrier'[r] <= Limit(r)' BY <1>3 DEF Max
-<1>5. ASSUME NEW g \in Nat, NEW k \in Int, g <= head'[r].generation, k <= Limit(r)', Covers(accepted'[r], g, k, v)
-      PROVE  Covers(accepted[r], head[r].generation, Limit(r), v)'
-  <2>1. Covers(accepted'[r], head'[r].generation, Limit(r)', v) BY <1>3, <1>4, <1>5, CoversMore
+<1>2. v \in Proposals /\ v \in Nat /\ v \in 1..v /\ IsBound(r, v) /\ ~IsDead(v) BY <1>1, VoteTypes, StillDead
+<1>3. promised[r] \in Nat /\ promised'[r] \in Nat /\ head[r].generation \in Nat /\ head'[r].generation \in Nat
+  BY StepTypes
+<1>4. ASSUME NEW g \in Nat, NEW k \in Int, g <= head'[r].generation, k <= promised'[r], Covers(accepted'[r], g, k, v)
+      PROVE  Covers(accepted[r], head[r].generation, promised[r], v)'
+  <2>1. Covers(accepted'[r], head'[r].generation, promised'[r], v) BY <1>3, <1>4, CoversMore
   <2> QED BY <1>2, <2>1, StillCovered
-<1>6. ~Behind(r) => Covers(accepted[r], head[r].generation, Limit(r), v) BY <1>1 DEF Coverage, AcceptorsCover
-<1>7. CASE Stays(r)
-  <2>1. Limit(r) \in Nat /\ Limit(r) <= Limit(r)'
-    BY <1>3, <1>7 DEF Max, Stays, KeepsDisk, Forgets, IsStep, Record, RecordBarriers, Effects, AcceptorsMove
-  <2> QED BY <1>3, <1>5, <1>6, <1>7, <2>1 DEF Stays, KeepsDisk
-<1>8. CASE Accepts(r) BY <1>2, <1>8, AcceptsAboveBonds DEF Covers
-<1>9. CASE Forgets(r)
-  <2>1. accepted'[r] = 0 /\ (IsDead(v) \/ v <= accepted[r]) BY <1>6, <1>9, StepTypes DEF Forgets, Covers
-  <2>2. CASE IsDead(v) BY <1>2, <2>2, StillDead DEF Covers
-  <2> QED BY <1>2, <1>4, <1>9, <2>1, <2>2, CollectCovers
-<1>10. CASE Rejoins(r)
-  <2>1. CASE IsDead(v)' BY <2>1 DEF Covers
-  <2> QED BY <1>2, <1>3, <1>4, <1>5, <1>10, <2>1, RejoinOverlooksNothing
-<1>11. CASE Returns(r) /\ ~Rejoins(r) BY <1>1, <1>3, <1>4, <1>5, <1>11, BackCovers
-<1> QED BY <1>7, <1>8, <1>9, <1>10, <1>11 DEF IsStep, Effects, AcceptorsMove, DisksMove
-
-LEMMA EmptySpeakerCovers ==
-    ASSUME IsSafeStep, NEW r \in group.replicas, Speaks(r), ~Behind(r), accepted[r] = None, accepted'[r] = None,
-           NEW v \in votes[r]
-    PROVE  Covers(None, head[r].generation, promised[r], v)
-<1>1. Max(promised[r], barrier[r]) = promised[r] BY StepTypes DEF IsStep, Rules, FloorPassesStaleReplies, Max
-<1> QED BY <1>1 DEF Coverage, AcceptorsCover
+<1>5. ~Behind(r) => Covers(accepted[r], head[r].generation, promised[r], v) BY <1>1 DEF Coverage, AcceptorsCover
+<1>6. CASE Stays(r) BY <1>3, <1>4, <1>5, <1>6 DEF Stays, KeepsDisk, IsStep, Effects, AcceptorsMove
+<1>7. CASE Accepts(r) BY <1>2, <1>7, AcceptsAboveBonds DEF Covers
+<1>8. CASE Forgets(r)
+  <2>1. v <= accepted[r] BY <1>2, <1>5, <1>8, Emptying, StepTypes DEF Covers
+  <2> QED BY <1>2, <1>8, <2>1, CollectCovers
+<1>9. CASE Rejoins(r) BY <1>2, <1>3, <1>4, <1>9, RejoinOverlooksNothing
+<1>10. CASE Returns(r) /\ ~Rejoins(r) BY <1>1, <1>3, <1>4, <1>10, BackCovers
+<1> QED BY <1>6, <1>7, <1>8, <1>9, <1>10 DEF IsStep, Effects, AcceptorsMove, DisksMove
 
 LEMMA RepliesStillCover == ASSUME IsSafeStep PROVE RepliesCover'
 <1> SUFFICES ASSUME NEW c \in Node, NEW r \in group.replicas, r \in Node, NEW v \in votes'[r], v < reply'[c][r].promised
@@ -203,12 +194,12 @@ LEMMA RepliesStillCover == ASSUME IsSafeStep PROVE RepliesCover'
   <2>2. v \in votes[r] BY <1>1, <1>2, <2>1, NewVote, StepTypes
   <2> QED BY <1>2, <2>2, VoteTypes, StillCovered DEF Coverage, RepliesCover
 <1>3. CASE reply'[c][r] # reply[c][r]
-  <2>1. reply'[c][r] = StateOf(r)' /\ MayAnswer(r) /\ Speaks(r) BY <1>1, <1>3 DEF IsStep, Effects, RepliesMove, Speaks
+  <2>1. reply'[c][r] = StateOf(r)' /\ MayAnswer(r) BY <1>1, <1>3 DEF IsStep, Effects, RepliesMove
   <2>2. CASE accepted'[r] # 0
     BY <2>1, <2>2, AcceptorsStillCover, StepTypes DEF AcceptorsCover, Covers, StateOf, MayAnswer, KeepsDisk
   <2>3. CASE accepted'[r] = 0
     <3>1. v \in votes[r] /\ Covers(0, head'[r].generation, promised[r], v) /\ promised'[r] > promised[r]
-      BY <1>1, <2>1, <2>3, NewVote, EmptySpeakerCovers DEF MayAnswer
+      BY <1>1, <2>1, <2>3, NewVote DEF MayAnswer, Coverage, AcceptorsCover
     <3>2. Covers(0, head'[r].generation, promised'[r] - 1, v) BY <3>1, CoversMore, StepTypes
     <3> QED BY <2>1, <2>3, <3>1, <3>2, VoteTypes, StillCovered DEF StateOf
   <2> QED BY <2>2, <2>3
@@ -222,23 +213,37 @@ LEMMA ReportsStillCover == ASSUME IsSafeStep PROVE ReportsCover'
 <1>1. v \in votes[r] /\ (q \in DOMAIN reads => v \in chosenBefore[q]) BY ReadsBegin, ChosenStays
 <1> SUFFICES Covers(m.accepted, m.generation, m.promised, v) BY <1>1, VoteTypes, StillCovered
 <1>2. CASE q \in DOMAIN reads /\ m \in ReportsBy(r, q) BY <1>1, <1>2 DEF Coverage, ReportsCover
-<1>3. CASE m = ReportOf(r) /\ MayReport(r) /\ Speaks(r)
-  BY <1>1, <1>3, EmptySpeakerCovers DEF ReportOf, MayReport, Coverage, AcceptorsCover, Covers
+<1>3. CASE m = ReportOf(r) /\ MayReport(r) BY <1>1, <1>3 DEF ReportOf, MayReport, Coverage, AcceptorsCover, Covers
 <1> QED BY <1>2, <1>3 DEF IsStep, Effects, ReadsMove
+
+(* A new reply shows the state of a replica that has passed b, so it is not stale. *)
+LEMMA StillReported ==
+    ASSUME IsSafeStep, NEW r \in group.replicas, NEW m, NEW b, HasReported(r, m, b) PROVE HasReported(r, m, b)'
+<1>1. b \in Proposals /\ HasPassed(r, b)' BY StillPassed DEF HasReported
+<1>2. r \in Node /\ b \in Nat /\ b \in Proposals' /\ proposed'[b] = proposed[b]
+  BY <1>1, StepTypes DEF IsStep, Effects, ProposalsGrow
+<1>3. \A a : IsRecent(a, b) => IsRecent(a, b)' BY <1>2, StillDead, SameQuorums DEF IsRecent
+<1>4. \A c \in Node : reply'[c][r] = reply[c][r] \/ reply'[c][r].accepted \in {0, accepted'[r]}
+  BY <1>2, EmptyReply DEF IsStep, Effects, RepliesMove, StateOf
+<1> QED BY <1>1, <1>2, <1>3, <1>4 DEF HasReported, HasPassed, IsRecent
 
 LEMMA ReportersStillPassed == ASSUME IsSafeStep PROVE ReportersHavePassed'
 <1> SUFFICES ASSUME NEW r \in group.replicas, r \in Node, NEW q \in DOMAIN reads', NEW m \in ReportsBy(r, q)',
-                    NEW b \in proposedBefore'[q], m.accepted = b \/ (m.accepted = 0 /\ m.promised >= b)
-             PROVE  HasPassed(r, b)'
+                    NEW b, b = ReportedBallot(m), b # 0
+             PROVE  HasReported(r, m, b)'
   BY StepTypes DEF ReportersHavePassed
-<1>1. b \in Proposals /\ (q \in DOMAIN reads => b \in proposedBefore[q]) BY ReadsBegin
-<1> SUFFICES HasPassed(r, b) BY <1>1, StillPassed
-<1>2. CASE q \in DOMAIN reads /\ m \in ReportsBy(r, q) BY <1>1, <1>2 DEF Coverage, ReportersHavePassed
-<1>3. CASE m = ReportOf(r) /\ MayReport(r)
-  <2>1. b \in Nat /\ ~Behind(r) /\ promised[r] >= b /\ (accepted[r] = b \/ accepted[r] = 0)
-    BY <1>1, <1>3, StepTypes DEF ReportOf, MayReport
-  <2> QED BY <1>1, <2>1, Bonding DEF HasPassed, BondFacts, Bonds, ProposalsBind, IsStep
-<1> QED BY <1>2, <1>3 DEF IsStep, Effects, ReadsMove
+<1> SUFFICES HasReported(r, m, b) BY StillReported
+<1>1. CASE q \in DOMAIN reads /\ m \in ReportsBy(r, q) BY <1>1 DEF Coverage, ReportersHavePassed
+<1>2. CASE m = ReportOf(r) /\ MayReport(r)
+  <2>1. Structure /\ ~Behind(r) /\ m.accepted = accepted[r] BY <1>2 DEF IsStep, MayReport, ReportOf
+  <2>2. b \in Proposals /\ b \in 1..promised[r] /\ accepted[r] \in {0, b}
+    BY <1>2, <2>1, Passing, Types DEF ReportOf, ReportedBallot
+  <2>3. HasPassed(r, b) BY <2>1, <2>2, Bonding, Types DEF HasPassed, IsRecent, BondFacts, Bonds, ProposalsBind
+  <2>4. m.accepted = 0 \/ proposed[b].head.versions = <<>> => m.promised = promised[r]
+    BY <1>2, <2>1, <2>2 DEF ReportOf, Structure, Durable, AcceptorsOK, IsHeadOf
+  <2>5. \A c \in Node : ~(reply[c][r].promised > promised[r]) BY <2>1, Types DEF Structure, RepliesOK, IsReplyOf
+  <2> QED BY <2>2, <2>3, <2>4, <2>5 DEF HasReported
+<1> QED BY <1>1, <1>2 DEF IsStep, Effects, ReadsMove
 
 LEMMA NewProposalSkipsNothing ==
     ASSUME IsSafeStep, NEW b, NEW h, NEW line, Continues(b, h, line), NEW v \in Nat, IsBallot(v), v < b

@@ -55,7 +55,7 @@ LEMMA Folding == BothInvariants => HeadsAreFolds
   <2> QED BY <1>4, Least, Zenon
 <1> QED BY <1>5 DEF HeadsAreFolds, IsResultOf
 
-THEOREM HealingFoldsTheWrites == ClientHealingSpec /\ [][Rules]_recordedVars => []HeadsAreFolds
+THEOREM HealingFoldsTheWrites == ClientHealingSpec => []HeadsAreFolds
 BY InvariantsHold, Folding, PTL
 
 THEOREM TheRegisterFoldsTheWrites == ClientSpec => []HeadsAreFolds

@@ -1,8 +1,8 @@
 ----------------------------- MODULE InvariantMC ----------------------------
 (***************************************************************************)
 (* Small models of the behaviours that RegisterProof is about.  They need  *)
-(* no TLAPS.  They show that the assumptions and the rules can be          *)
-(* satisfied, and that the invariant holds in the states that they reach.  *)
+(* no TLAPS.  They show that the assumptions can be satisfied, and that    *)
+(* the invariant holds in the states that they reach.                      *)
 (***************************************************************************)
 EXTENDS RegisterInvariant
 
@@ -21,10 +21,10 @@ Delete == Plain("delete", 2, NoEtag)
 PutAndDelete == {Put, Delete}
 
 -----------------------------------------------------------------------------
-(* Each of the first three scripts leads to a state in which one of the rules matters.  If the *)
-(* rule is dropped, the script goes on to a proposal that violates Agreement.  There are three *)
-(* replicas, and a ballot is 4 * round + node.  A step is an action's name, a node, and the    *)
-(* action's other arguments.                                                                   *)
+(* Each of the first three scripts leads to a state in which a guard of Collect or Back, or the *)
+(* promise that Collect takes over, stops it.  Without that, the script goes on to a proposal   *)
+(* that violates Agreement.  There are three replicas, and a ballot is 4 * round + node.  A     *)
+(* step is an action's name, a node, and the action's other arguments.                          *)
 
 (* Node 3 answers ballot 15 with a tombstone, and forgets it.  The others write and delete the *)
 (* path, and node 1 forgets that.  If it then promised ballot 15, the old tombstone would be   *)
@@ -48,13 +48,13 @@ OldReportsOfOthers ==
 (* Node 3 reports a high promise, loses it with its disk, and accepts a write.  The old report *)
 (* would let node 1 forget that the path was deleted afterwards.                               *)
 OldReportOfAPromise ==
-    << <<"Prepare", 3, 15>>, <<"Promise", 3, 15>>, <<"Report", 3, 1>>,
+    << <<"Prepare", 3, 7>>, <<"Promise", 3, 7>>, <<"Report", 3, 1>>,
        <<"Lose", 3>>, <<"FenceDisk", 1, 3>>, <<"FenceDisk", 2, 3>>,
        <<"Gather", 3, 2>>, <<"Report", 1, 2>>, <<"Report", 2, 2>>, <<"Back", 3, 2>>,
        <<"Claim", 1, 5, Put>>, <<"Accept", 2, 1>>, <<"Accept", 3, 1>>,
        <<"Propose", 1, None, {1, 2}, Delete>>, <<"Accept", 1, 5>>, <<"Accept", 2, 5>>,
        <<"Report", 1, 1>>, <<"Report", 2, 1>>, <<"Collect", 1, 1>>,
-       <<"Prepare", 3, 7>>, <<"Promise", 1, 7>>, <<"Promise", 3, 7>>, <<"Propose", 3, None, {1, 3}, Put>> >>
+       <<"Prepare", 3, 15>>, <<"Promise", 1, 15>>, <<"Promise", 3, 15>>, <<"Propose", 3, None, {1, 3}, Put>> >>
 
 (* Both voters for a write lose their disks in turn, and recover it. *)
 TwoLostDisks ==
@@ -89,7 +89,7 @@ MCInit ==
 MCNext ==
     /\ \/ script # <<>> /\ Take(Head(script)) /\ script' = Tail(script) /\ steps' = steps
        \/ steps < StepsMax /\ HealingNext /\ script' = <<>> /\ steps' = steps + 1
-    /\ Record /\ Rules
+    /\ Record
 
 MCSpec == MCInit /\ [][MCNext]_modelVars
 

@@ -169,11 +169,9 @@ THEOREM TheRegisterHasOneSequenceOfWrites == ClientSpec => []ResponsesArePrefixe
 BY RegisterIsHealing, InvariantsHold, Prefixes, PTL
 
 (* Disks may be lost, rows may be corrupt and floors may rise, if no tombstone is collected. *)
-THEOREM HealingIsLinearizable ==
-    ClientHealingSpec /\ [][Rules]_recordedVars /\ []NothingIsCollected /\ []WritesArePlain => Linear!Spec
+THEOREM HealingIsLinearizable == ClientHealingSpec /\ []NothingIsCollected /\ []WritesArePlain => Linear!Spec
 <1>1. BothInvariants /\ NothingIsCollected /\ WritesArePlain => IsLinearState BY DEF IsLinearState
-<1>2. IsLinearState /\ LinearFacts' /\ [WithClients(HealingNext)]_operationVars /\ [Rules]_recordedVars =>
-          [Linear!Next]_Linear!linearVars
+<1>2. IsLinearState /\ LinearFacts' /\ [WithClients(HealingNext)]_operationVars => [Linear!Next]_Linear!linearVars
   BY KindsOfSteps, Simulating DEF Linear!linearVars
 <1> QED BY <1>1, <1>2, LinearInitially, InvariantsHold, LinearFactsHold, PTL DEF ClientHealingSpec, Linear!Spec
 

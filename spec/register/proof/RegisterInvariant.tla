@@ -21,7 +21,12 @@ Lineages == Seq(Change \cup {Gap})
 
 StateOf(r) == [promised |-> promised[r], accepted |-> accepted[r], head |-> head[r]]
 AllReports == UNION { UNION { ReportsBy(r, q) : r \in Node } : q \in DOMAIN reads }
+Behind(n) == disk[n].behind
 IsUnfenced(n) == Behind(n) /\ ~FencedByAll(n)
+
+(* The ballots for which a coordinator holds a stale reply: one with a head from below ballot v. *)
+Replies == UNION { { reply[c][r] : r \in Node } : c \in Node }
+StaleBallots(v) == { m.promised : m \in { m \in Replies : None < m.accepted /\ m.accepted < v } }
 
 -----------------------------------------------------------------------------
 (* Layer 1: the protocol's own variables. *)
@@ -36,7 +41,8 @@ GroupOK ==
 NodesOK ==
     /\ promised \in [Node -> Nat] /\ accepted \in [Node -> Nat] /\ used \in [Node -> Nat]
     /\ DOMAIN head = Node
-    /\ disk \in [Node -> [generation : Nat, behind : BOOLEAN, fencedBy : SUBSET Node, epoch : Nat]]
+    /\ disk \in [Node -> [generation : Nat, behind : BOOLEAN, fencedBy : SUBSET Node, epoch : Nat,
+                          gatherings : SUBSET Nat]]
     /\ \A n \in Node : disk[n].generation >= 1 /\ n \notin disk[n].fencedBy
 
 (* Each proposal has a ballot and a head. *)
@@ -84,11 +90,14 @@ ReadsOK == \A q \in DOMAIN reads : \A r \in DOMAIN reads[q] : r \in group.replic
 ReportsOK ==
     /\ IsFiniteSet(AllReports)
     /\ \A r \in Node, q \in DOMAIN reads : \A m \in ReportsBy(r, q) :
-           /\ m.accepted \in Nat /\ m.promised \in Nat /\ m.generation \in Nat
+           /\ m.accepted \in Nat /\ m.promised \in Nat /\ m.generation \in Nat /\ m.passed \in Nat
            /\ m.epoch \in Nat /\ m.epoch <= disk[r].epoch
 
+(* A node gathers with reads that have begun. *)
+GatheringsOK == \A n \in Node : disk[n].gatherings \subseteq DOMAIN reads
+
 Durable == NodesOK /\ ProposalsOK /\ ClaimedOnce /\ AcceptorsOK /\ BehindIsEmpty
-Structure == GroupOK /\ Durable /\ RepliesExist /\ RepliesOK /\ FencesHold /\ ReadsOK /\ ReportsOK
+Structure == GroupOK /\ Durable /\ RepliesExist /\ RepliesOK /\ FencesHold /\ ReadsOK /\ ReportsOK /\ GatheringsOK
 
 -----------------------------------------------------------------------------
 (* Layer 2: the history says what happened. *)
@@ -105,15 +114,14 @@ VotesAreRecordedOf(r) ==
 
 VotesAreRecorded == \A r \in group.replicas : VotesAreRecordedOf(r)
 
-(* What was proposed or chosen when a read began still is. *)
+(* What was chosen when a read began still is. *)
 ReadsAreRecorded ==
-    /\ DOMAIN proposedBefore = DOMAIN reads /\ DOMAIN chosenBefore = DOMAIN reads
-    /\ \A q \in DOMAIN reads : proposedBefore[q] \subseteq Proposals /\ chosenBefore[q] \subseteq ChosenBallots
+    DOMAIN chosenBefore = DOMAIN reads /\ \A q \in DOMAIN reads : chosenBefore[q] \subseteq ChosenBallots
 
 (* A node gathers after all have fenced it, and the votes that it keeps were chosen by then. *)
 GathersAreRecorded ==
-    \A n \in group.replicas : \A q \in gathered[n] :
-        q \in DOMAIN reads /\ (Behind(n) => FencedByAll(n) /\ votes[n] \subseteq chosenBefore[q])
+    \A n \in group.replicas : \A q \in disk[n].gatherings :
+        Behind(n) => FencedByAll(n) /\ votes[n] \subseteq chosenBefore[q]
 
 (* Each proposal has a lineage. *)
 LineagesAreRecorded == DOMAIN lineage = Proposals /\ \A b \in Proposals : lineage[b] \in Lineages
@@ -123,12 +131,9 @@ OnlyTombstonesAreCollected ==
     /\ IsFiniteSet(collected)
     /\ \A line \in collected : \E b \in Proposals : line = lineage[b] /\ proposed[b].head.versions = <<>>
 
-(* A barrier is a ballot. *)
-BarriersOK == \A r \in Node : barrier[r] \in Nat
-
 Bookkeeping ==
     /\ VotesAreRecorded /\ ReadsAreRecorded /\ GathersAreRecorded
-    /\ LineagesAreRecorded /\ GenerationChain /\ OnlyTombstonesAreCollected /\ BarriersOK
+    /\ LineagesAreRecorded /\ GenerationChain /\ OnlyTombstonesAreCollected
 
 -----------------------------------------------------------------------------
 (* Layer 3: a promise that was counted outlives the disk that it was on. *)
@@ -139,7 +144,7 @@ Upholds(n, R, b) ==
     IF ~Behind(n) THEN promised[n] >= b
     ELSE \A s \in R :
              /\ reply[n][s] = NoReply \/ reply[n][s].promised >= b
-             /\ \A q \in gathered[n] : \A m \in ReportsBy(s, q) : m.accepted = None => m.promised >= b
+             /\ \A q \in disk[n].gatherings : \A m \in ReportsBy(s, q) : m.accepted = None => m.promised >= b
 
 (* Replica r is bound to ballot b if it upholds b together with a read quorum.  It then never *)
 (* votes below b again, on any disk: whoever recovers hears from a member of that quorum.     *)
@@ -160,10 +165,11 @@ Bonds == ProposalsBind /\ VotesBind
 IsDead(v) ==
     \A W \in WriteQuorums : \E r \in W : v \notin votes[r] /\ IsBound(r, Max(v + 1, BallotBase))
 
+(* What was accepted at this ballot, if anything, is not older than any live ballot up to b. *)
+IsRecent(ballot, b) == ballot # None => \A v \in 1..b : IsBallot(v) /\ ballot < v => IsDead(v)
+
 (* Replica r will never hold a head that is older than a live ballot up to b. *)
-HasPassed(r, b) ==
-    /\ IsBound(r, b)
-    /\ accepted[r] # None => \A v \in 1..b : IsBallot(v) /\ accepted[r] < v => IsDead(v)
+HasPassed(r, b) == IsBound(r, b) /\ IsRecent(accepted[r], b)
 
 (* The head of ballot v led to a tombstone of at most this generation, which was collected. *)
 IsErased(v, generation) == \E line \in collected : IsPrefix(lineage[v], line) /\ Len(line) <= generation
@@ -181,7 +187,7 @@ Covers(ballot, generation, limit, v) ==
 (* A replica that is not behind accounts for all its votes, including those of its lost disks. *)
 AcceptorsCover ==
     \A r \in group.replicas : \A v \in votes[r] :
-        ~Behind(r) => Covers(accepted[r], head[r].generation, Max(promised[r], barrier[r]), v)
+        ~Behind(r) => Covers(accepted[r], head[r].generation, promised[r], v)
 
 (* A reply accounts for all votes of its sender below the ballot that it promises. *)
 RepliesCover ==
@@ -194,10 +200,18 @@ ReportsCover ==
     \A r \in group.replicas, q \in DOMAIN reads : \A m \in ReportsBy(r, q), v \in votes[r] :
         v \in chosenBefore[q] => Covers(m.accepted, m.generation, m.promised, v)
 
-(* A report that would let Collect forget ballot b comes from a replica that has passed b. *)
+(* A replica has passed the ballot b that it reports.  If the report m shows a promise, the *)
+(* replica has given no stale reply for any higher ballot.                                  *)
+HasReported(r, m, b) ==
+    /\ b \in Proposals /\ HasPassed(r, b)
+    /\ m.accepted = None \/ proposed[b].head.versions = <<>> =>
+           \A c \in Node : reply[c][r].promised > m.promised => IsRecent(reply[c][r].accepted, b)
+
+ReportedBallot(m) == IF m.accepted = None THEN m.passed ELSE m.accepted
+
 ReportersHavePassed ==
-    \A r \in group.replicas, q \in DOMAIN reads : \A m \in ReportsBy(r, q), b \in proposedBefore[q] :
-        m.accepted = b \/ (m.accepted = None /\ m.promised >= b) => HasPassed(r, b)
+    \A r \in group.replicas, q \in DOMAIN reads : \A m \in ReportsBy(r, q) :
+        ReportedBallot(m) # None => HasReported(r, m, ReportedBallot(m))
 
 (* Each ballot up to a proposal is dead, or is in the past of that proposal. *)
 Precedes(v, line) == IsDead(v) \/ (v \in Proposals /\ IsPast(lineage[v], line))

@@ -14,18 +14,19 @@ LEMMA Initially == ASSUME Init, EmptyHistory PROVE Invariant
   BY DEF Init
 <1>2. /\ GroupOK /\ NodesOK /\ RepliesExist /\ DOMAIN proposed = {} /\ DOMAIN reads = {}
       /\ \A n \in Node : /\ promised[n] = 0 /\ accepted[n] = 0 /\ used[n] = 0 /\ head[n] = NoHead /\ ~Behind(n)
-                         /\ \A c \in Node : reply[c][n] = NoReply
-  BY <1>1 DEF InitWith, GroupOK, NodesOK, RepliesExist, FirstDisk, Behind
+                         /\ disk[n].gatherings = {} /\ \A c \in Node : reply[c][n] = NoReply
+  <2>1. NodesOK BY <1>1, {} \in SUBSET Nat DEF InitWith, NodesOK, FirstDisk
+  <2> QED BY <1>1, <2>1 DEF InitWith, GroupOK, RepliesExist, FirstDisk, Behind
 <1>3. IsHeadOf(0, NoHead) /\ IsFiniteSet({}) BY VacantHeads, FS_EmptySet DEF IsHeadOf
 <1>4. AllReports = {} /\ group.replicas \subseteq Node /\ DOMAIN <<>> = {} BY <1>2 DEF AllReports, GroupOK
 <1> USE <1>2, <1>3, <1>4, EmptyReply DEF Proposals
 <1>5. Structure
   BY DEF Structure, Durable, ProposalsOK, ClaimedOnce, AcceptorsOK, BehindIsEmpty, RepliesOK, IsReplyOf,
-         FencesHold, IsUnfenced, ReadsOK, ReportsOK
+         FencesHold, IsUnfenced, ReadsOK, ReportsOK, GatheringsOK
 <1> USE DEF EmptyHistory
 <1>6. Bookkeeping
   BY DEF Bookkeeping, VotesAreRecorded, VotesAreRecordedOf, HasVoted, ReadsAreRecorded, GathersAreRecorded,
-         LineagesAreRecorded, GenerationChain, OnlyTombstonesAreCollected, BarriersOK
+         LineagesAreRecorded, GenerationChain, OnlyTombstonesAreCollected
 <1>7. Bonds /\ Coverage
   BY DEF Bonds, ProposalsBind, VotesBind,
          Coverage, AcceptorsCover, RepliesCover, ReportsCover, ReportersHavePassed, NothingIsSkipped
@@ -48,20 +49,21 @@ LEMMA Stuttering == ASSUME Invariant, UNCHANGED recordedVars PROVE Invariant'
 <1>5. \A n, R, b : Upholds(n, R, b)' <=> Upholds(n, R, b) BY <1>3 DEF Upholds, Behind
 <1>6. \A r, b : IsBound(r, b)' <=> IsBound(r, b) BY <1>3, <1>5 DEF IsBound
 <1>7. \A v : IsDead(v)' <=> IsDead(v) BY <1>3, <1>6 DEF IsDead
-<1>8. \A r, b : HasPassed(r, b)' <=> HasPassed(r, b) BY <1>6, <1>7 DEF HasPassed, IsBallot
+<1>8. \A r, a, b : (HasPassed(r, b)' <=> HasPassed(r, b)) /\ (IsRecent(a, b)' <=> IsRecent(a, b))
+  BY <1>6, <1>7 DEF HasPassed, IsRecent, IsBallot
 <1>9. \A a, g, k, v : Covers(a, g, k, v)' <=> Covers(a, g, k, v) BY <1>4, <1>7, <1>8 DEF Covers, IsErased, IsPurged
 <1>10. Bookkeeping'
   BY <1>3, <1>4 DEF Bookkeeping, VotesAreRecorded, VotesAreRecordedOf, HasVoted, ReadsAreRecorded, GathersAreRecorded,
-     Behind, FencedByAll, LineagesAreRecorded, GenerationChain, OnlyTombstonesAreCollected, BarriersOK
+     Behind, FencedByAll, LineagesAreRecorded, GenerationChain, OnlyTombstonesAreCollected
 <1>11. Bonds' /\ Coverage'
   BY <1>3, <1>6, <1>7, <1>8, <1>9 DEF Bonds, ProposalsBind, VotesBind, Coverage, AcceptorsCover, RepliesCover,
-     ReportsCover, ReportersHavePassed, NothingIsSkipped, Precedes, IsPast, IsBallot, Behind
+     ReportsCover, ReportersHavePassed, HasReported, NothingIsSkipped, Precedes, IsPast, IsBallot, Behind
 <1>12. Clients'
   BY <1>3, <1>4, <1>7
   DEF Clients, ObservedIsChosen, IsReached, ProposalsAreFresh, ResponsesAreChosen, ResponsesAreFresh, ReadsAreFresh
 <1> QED BY <1>2, <1>10, <1>11, <1>12
 
-LEMMA Induction == Invariant /\ [HealingNext /\ Record]_recordedVars /\ [Rules]_recordedVars => Invariant'
+LEMMA Induction == Invariant /\ [HealingNext /\ Record]_recordedVars => Invariant'
 BY Stuttering, HealingActions, StructureIsKept, BookkeepingIsKept, BondsAreKept, CoverageIsKept, ClientsAreKept
 DEF Invariant, IsStep, IsSafeStep
 
@@ -95,20 +97,6 @@ LEMMA Conclusion == Invariant => ProvedPromises
   BY DEF AcknowledgedIsChosen, ReadsAreChosen, Clients, ResponsesAreChosen, ChosenBallots
 <1> QED BY <1>1, <1>2, <1>3, Survival DEF ProvedPromises, Bookkeeping, Clients
 
-(* Without the actions of Healing, nobody forgets or returns, so the three rules hold trivially. *)
-NoBarriers == \A r \in Node : barrier[r] = None
-
-LEMMA RegisterNeedsNoRules == ASSUME Structure, NoBarriers, Next, Record PROVE Rules /\ NoBarriers'
-<1>1. /\ disk' = disk
-      /\ accepted' = accepted \/ \E r \in Node, b \in Node \cup Proposals : accepted' = [accepted EXCEPT ![r] = b]
-  <2>1. CASE \E c \in Node : \E next, change : Claim(c, c, next, change) BY <2>1 DEF Claim
-  <2>2. CASE \E r \in Node, b \in DOMAIN proposed : Accept(r, b) \/ Adopt(r, b) BY <2>2 DEF Accept, Adopt, Proposals
-  <2> QED BY <2>1, <2>2 DEF Next, Prepare, Propose, Acknowledge, Promise, Refuse, Report, Read, Restart, vars
-<1>2. \A r \in Node : ~Forgets(r) /\ ~Returns(r)
-  BY <1>1, Types, Numbers DEF Forgets, Returns, Behind, Structure, Durable, NodesOK
-<1> QED BY <1>2, Types
-        DEF Rules, CollectUsesANewRead, BackUsesItsOwnRead, FloorPassesStaleReplies, NoBarriers, Record, RecordBarriers
-
 -----------------------------------------------------------------------------
 (* The history forbids no step of the protocol: see Record in RegisterHistory. *)
 THEOREM EveryProposalHasALineage == HealingNext /\ proposed' # proposed => ProposesWith(LAMBDA line : TRUE)
@@ -120,21 +108,14 @@ THEOREM EveryProposalHasALineage == HealingNext /\ proposed' # proposed => Propo
 <1>4. \A n, x : ~Lose(n) /\ ~FenceDisk(n, x) /\ ~Gather(n, x) BY DEF Lose, FenceDisk, Gather
 <1> QED BY <1>1, <1>2, <1>3, <1>4, Zenon DEF ProposesWith, HealingNext, Next
 
-(* The rule BackUsesItsOwnRead allows each read that Gather begins. *)
-THEOREM GatherIsRecognized == ASSUME NodesOK, NEW n \in Node, NEW q, Gather(n, q), Record PROVE q \in gathered'[n]
-BY Overwriting DEF NodesOK, Gather, Record, RecordGathered, Loses, BeginsToGather
-
-(* Every behaviour of Register keeps the promises. *)
-THEOREM TheRegisterKeepsItsPromises == RecordedSpec => []ProvedPromises
-<1>1. Init /\ EmptyHistory => Invariant /\ NoBarriers BY Initially DEF EmptyHistory, NoBarriers
-<1>2. NoBarriers /\ UNCHANGED recordedVars => NoBarriers' BY DEF NoBarriers, recordedVars
-<1>3. Invariant /\ NoBarriers /\ [Next /\ Record]_recordedVars => Invariant' /\ NoBarriers'
-  BY <1>2, Induction, RegisterNeedsNoRules DEF HealingNext, Invariant
-<1> QED BY <1>1, <1>3, Conclusion, PTL DEF RecordedSpec
-
-(* So does every behaviour of Healing that follows the three rules, however many disks are lost. *)
-(* Only AcknowledgedSurvives limits the number of replicas that are behind at one time.          *)
-THEOREM HealingKeepsThePromises == RecordedHealingSpec /\ [][Rules]_recordedVars => []ProvedPromises
+(* Every behaviour of Healing keeps the promises, however many disks are lost.  Only *)
+(* AcknowledgedSurvives limits the number of replicas that are behind at one time.   *)
+THEOREM HealingKeepsThePromises == RecordedHealingSpec => []ProvedPromises
 <1>1. Init /\ EmptyHistory => Invariant BY Initially
 <1> QED BY <1>1, Induction, Conclusion, PTL DEF RecordedHealingSpec
+
+(* So does every behaviour of Register. *)
+THEOREM TheRegisterKeepsItsPromises == RecordedSpec => []ProvedPromises
+<1>1. [Next /\ Record]_recordedVars => [HealingNext /\ Record]_recordedVars BY DEF HealingNext
+<1> QED BY <1>1, HealingKeepsThePromises, PTL DEF RecordedSpec, RecordedHealingSpec
 =============================================================================

@@ -80,8 +80,9 @@ LEMMA ClaimAdds ==
     PROVE  c = group.preferred /\ Adds(c, Apply(change, NoHead))
 <1>1. c \notin Proposals /\ c = group.preferred /\ IsBallot(c)
   BY Numbers DEF Structure, Durable, ClaimedOnce, Claim, IsBallot
-<1>2. IsHead(Apply(change, NoHead)) BY VacantHeads, ApplyCountsGenerations DEF CountsGenerations
-<1> QED BY <1>1, <1>2, Adding DEF Claim, Adds, Proposals
+<1>2. IsHead(NoHead) BY VacantHeads
+<1>3. IsHead(Apply(change, NoHead)) BY <1>2, ApplyCountsGenerations, Zenon DEF CountsGenerations
+<1> QED BY <1>1, <1>3, Adding DEF Claim, Adds, Proposals
 
 LEMMA ProposeAdds ==
     ASSUME Structure, NEW c \in Node, NEW next \in Nat, NEW Q, NEW change, Propose(c, used[c], next, Q, change)
@@ -132,6 +133,12 @@ LEMMA RejoinTakesOver ==
   BY <1>7, Adding DEF Rejoin, Adds, Proposals
 <1> QED BY <1>1, <1>2, <1>4, <1>5, <1>6, <1>7, <1>8, <1>9 DEF TakesOver
 
+LEMMA AmongAllReports == ASSUME NEW r \in Node, NEW q \in DOMAIN reads, NEW m \in ReportsBy(r, q) PROVE m \in AllReports
+<1> DEFINE Of(p) == UNION { ReportsBy(s, p) : s \in Node }
+<1>1. m \in Of(q) /\ AllReports = UNION { Of(p) : p \in DOMAIN reads } BY Zenon DEF AllReports
+<1> HIDE DEF Of
+<1> QED BY <1>1, Zenon
+
 (* Back takes a promise b and a generation g that are at least those of enough empty replicas. *)
 TakesFloor(n, q, Q, b, g) ==
     /\ AreEnough(n, Q) /\ q \in DOMAIN reads
@@ -145,7 +152,7 @@ LEMMA BackTakesFloor ==
            S == ReportsOfOthers(n, q, counted)
            ballots == { report.promised : report \in S }
            generations == { report.generation : report \in S }
-<1>1. n \in group.replicas BY DEF Structure, Durable, BehindIsEmpty, Behind, Back
+<1>1. n \in group.replicas /\ q \in DOMAIN reads BY DEF Structure, Durable, BehindIsEmpty, GatheringsOK, Behind, Back
 <1>2. /\ q \in DOMAIN reads /\ Q \subseteq DOMAIN reads[q] /\ Cardinality(Q) >= EnoughOthers
       /\ \A m \in S : m.accepted = 0
       /\ promised' = [promised EXCEPT ![n] = Most(ballots)]
@@ -157,7 +164,7 @@ LEMMA BackTakesFloor ==
   BY <1>2 DEF Structure, GroupOK, ReadsOK, ReportsBy, Reports
 <1>5. (\A s \in Q : \E m \in ReportsBy(s, q) : m \in S) /\ \A m \in S : \E s \in Node : m \in ReportsBy(s, q)
   BY <1>4 DEF ReportsOfOthers
-<1>6. S \in SUBSET AllReports BY <1>2, <1>5 DEF AllReports, ReportsBy
+<1>6. S \in SUBSET AllReports BY <1>1, <1>5, AmongAllReports
 <1>7. IsFiniteSet(S) /\ S # {} BY <1>3, <1>5, <1>6, FS_Subset DEF Structure, ReportsOK, AreEnough, IsBlocking
 <1>8. \A m \in S : m.promised \in Nat /\ m.generation \in Nat BY <1>2, <1>5 DEF Structure, ReportsOK
 <1>9. Most(ballots) \in Nat /\ \A m \in S : m.promised <= Most(ballots)
@@ -167,8 +174,53 @@ LEMMA BackTakesFloor ==
 <1>11. TakesFloor(n, q, Q, Most(ballots), Most(generations)) BY <1>2, <1>3, <1>5, <1>9, <1>10 DEF TakesFloor
 <1> QED BY <1>9, <1>10, <1>11
 
+(* Collect takes a promise b that is at least that of one clearance of each replica. *)
+TakesPromises(r, q, b) ==
+    /\ promised' = [promised EXCEPT ![r] = b] /\ b >= promised[r]
+    /\ \A s \in group.replicas : \E m \in ReportsBy(s, q) : m \in Clearances(s, q, accepted[r]) /\ m.promised <= b
+
+LEMMA CollectTakesPromises ==
+    ASSUME Structure, NEW r \in Node, NEW q, Collect(r, q, accepted[r], group.replicas)
+    PROVE  \E b \in Nat : TakesPromises(r, q, b)
+<1> DEFINE t == accepted[r]
+           f == [s \in group.replicas |-> ClearedAt(s, q, t)]
+           S == {promised[r]} \cup { ClearedAt(s, q, t) : s \in group.replicas }
+<1>1. ASSUME NEW s \in group.replicas
+      PROVE  f[s] \in Nat /\ \E m \in ReportsBy(s, q) : m \in Clearances(s, q, t) /\ m.promised = f[s]
+  <2> DEFINE ballots == { m.promised : m \in Clearances(s, q, t) }
+  <2>1. q \in DOMAIN reads /\ s \in DOMAIN reads[q] /\ Clearances(s, q, t) # {} BY DEF Collect
+  <2>2. Clearances(s, q, t) \subseteq ReportsBy(s, q) BY <2>1 DEF Clearances, ReportsBy, Reports
+  <2>3. ballots \subseteq Nat /\ ballots # {} BY <2>1, <2>2 DEF Structure, GroupOK, ReportsOK
+  <2>4. \E low \in ballots : \A other \in ballots : low <= other BY <2>3, Least, Zenon
+  <2>5. ClearedAt(s, q, t) \in ballots BY <2>4, Zenon DEF ClearedAt
+  <2> QED BY <2>2, <2>3, <2>5
+<1>2. promised' = [promised EXCEPT ![r] = Most(S)] BY Zenon DEF Collect
+<1>3. \A b : b \in S <=> b = promised[r] \/ \E s \in group.replicas : b = f[s] OBVIOUS
+<1> HIDE DEF f, S
+<1>4. IsFiniteSet(group.replicas) /\ group.replicas # {} /\ promised[r] \in Nat BY Sizes, Types DEF GroupOK
+<1>5. PICK top \in group.replicas : \A s \in group.replicas : f[s] <= f[top] BY <1>1, <1>4, Maximum, Zenon
+<1>6. S \subseteq Nat /\ Max(promised[r], f[top]) \in S /\ \A b \in S : b <= Max(promised[r], f[top])
+  BY <1>1, <1>3, <1>4, <1>5 DEF Max
+<1>7. Most(S) \in Nat /\ \A b \in S : b <= Most(S) BY <1>6, MostIsTheMaximum
+<1> QED BY <1>1, <1>2, <1>3, <1>7 DEF TakesPromises
+
+LEMMA Passing == ASSUME Structure, NEW k \in Nat PROVE NewestTombstone(k) \in (0..k) \cap ({None} \cup Proposals)
+<1> DEFINE S == {0} \cup { b \in DOMAIN proposed : b <= k /\ proposed[b].head.versions = <<>> }
+<1>1. S \subseteq 0..k /\ S \subseteq {0} \cup Proposals /\ S # {} BY Types DEF Proposals
+<1>2. NewestTombstone(k) = Most(S) BY Zenon DEF NewestTombstone
+<1> HIDE DEF S
+<1>3. \E x \in S : \A y \in S : y <= x BY <1>1, BoundedMaximum, Zenon
+<1>4. Most(S) \in S BY <1>3, Zenon DEF Most
+<1> QED BY <1>1, <1>2, <1>4
+
 -----------------------------------------------------------------------------
 (* The effects that any step can have. *)
+
+(* Kinds of steps, as one node sees them. *)
+Loses(n) == disk'[n].generation # disk[n].generation
+Returns(n) == Behind(n) /\ ~Behind(n)'
+Rejoins(r) == \E counted \in SUBSET Node : Rejoin(r, used[r], counted)
+GoesBack(n) == \E q, counted : Back(n, q, counted)
 
 ProposalsGrow == group' = group /\ \A b \in Proposals : b \in Proposals' /\ proposed'[b] = proposed[b]
 
@@ -185,7 +237,9 @@ DisksMove ==
     \A n \in Node :
         /\ disk'[n].epoch >= disk[n].epoch
         /\ BeginsToGather(n) => Behind(n) /\ FencedByAll(n) /\ KeepsDisk(n)
-        /\ Returns(n) => FencedByAll(n)
+        /\ Returns(n) => FencedByAll(n) /\ (Rejoins(n) \/ GoesBack(n))
+        /\ \A q \in disk'[n].gatherings :
+               ~Loses(n) /\ (q \in disk[n].gatherings \/ (BeginsToGather(n) /\ q \in DOMAIN reads' \ DOMAIN reads))
         /\ IF Loses(n)
            THEN /\ n \in group.replicas => Behind(n)'
                 /\ disk'[n].fencedBy = {} /\ \A s \in Node : reply'[n][s] = NoReply
@@ -212,7 +266,7 @@ ReadsMove ==
     /\ ReadsOK' /\ IsFiniteSet(AllReports') /\ DOMAIN reads \subseteq DOMAIN reads'
     /\ \A r \in Node, q \in DOMAIN reads' : \A m \in ReportsBy(r, q)' :
            \/ q \in DOMAIN reads /\ m \in ReportsBy(r, q)
-           \/ m = ReportOf(r) /\ MayReport(r) /\ Speaks(r)
+           \/ m = ReportOf(r) /\ MayReport(r)
 
 Effects == Durable' /\ ProposalsGrow /\ AcceptorsMove /\ DisksMove /\ RepliesMove /\ ReadsMove
 
@@ -251,7 +305,7 @@ LEMMA Reporting == ASSUME Structure, NEW r \in Node, NEW q, Report(r, q) PROVE R
 <1>5. AllReports' \in SUBSET (AllReports \cup {ReportOf(r)}) BY <1>4 DEF AllReports
 <1>6. IsFiniteSet(AllReports \cup {ReportOf(r)}) BY FS_AddElement DEF Structure, ReportsOK
 <1>7. IsFiniteSet(AllReports') BY <1>5, <1>6, FS_Subset
-<1> QED BY <1>1, <1>2, <1>3, <1>4, <1>7 DEF ReadsMove, Speaks
+<1> QED BY <1>1, <1>2, <1>3, <1>4, <1>7 DEF ReadsMove
 
 LEMMA Gathering == ASSUME Structure, NEW n \in Node, NEW q, Gather(n, q) PROVE ReadsMove
 <1>1. /\ DOMAIN reads' = {q} \cup DOMAIN reads /\ DOMAIN reads'[q] = {} /\ group' = group
@@ -353,22 +407,28 @@ LEMMA RegisterActions == ASSUME Structure, Next PROVE Effects
 LEMMA HealingActions == ASSUME Structure, [HealingNext]_vars PROVE Effects
 <1> USE DEF IsInOrder, NodesOK, KeepsDisk, Loses, Returns, BeginsToGather, Behind, FencedByAll, MayVote
 <1>1. \A g \in Nat : IsHeadOf(0, Vacant(g))' /\ Vacant(g).generation = g BY VacantHeads DEF IsHeadOf
-<1>2. ASSUME NEW r \in Node, NEW q, Collect(r, q, accepted[r], group.replicas) PROVE Effects
-  <2>1. ChangesNode(r) BY <1>1, <1>2, InOrder DEF Collect, ChangesNode, Forgets
-  <2> QED BY <1>2, <2>1, OneNode, Untouched DEF Collect
+<1>2. ASSUME NEW r \in Node, NEW q \in DOMAIN reads, Collect(r, q, accepted[r], group.replicas) PROVE Effects
+  <2>1. PICK b \in Nat : promised' = [promised EXCEPT ![r] = b] /\ b >= promised[r]
+    BY <1>2, CollectTakesPromises DEF TakesPromises
+  <2>2. /\ Forgets(r) /\ ~Behind(r) /\ UNCHANGED <<group, used, proposed, reply, reads, disk>>
+        /\ accepted' = [accepted EXCEPT ![r] = 0] /\ head' = [head EXCEPT ![r] = Vacant(head[r].generation)]
+    BY <1>2, Zenon DEF Collect, Forgets
+  <2>3. ChangesNode(r) BY <1>1, <2>1, <2>2, InOrder DEF ChangesNode
+  <2> QED BY <2>2, <2>3, OneNode, Untouched
 <1>3. ASSUME NEW r \in Node, NEW b \in Nat, NEW g \in Nat, Floor(r, b, g) PROVE Effects
   <2>1. ChangesNode(r) BY <1>1, <1>3, InOrder DEF Floor, ChangesNode, Stays
   <2> QED BY <1>3, <2>1, OneNode, Untouched DEF Floor
 <1>4. ASSUME NEW n \in Node, Lose(n) PROVE Effects
-  <2>1. ChangesNode(n) BY <1>1, <1>4, VacantHeads, InOrder DEF Lose, ChangesNode
-  <2>2. RepliesMove BY <1>4 DEF Lose, Structure, RepliesMove, RepliesExist
-  <2>3. DisksMove
-    <3>1. \A s \in Node : reply'[n][s] = NoReply BY <1>4 DEF Lose, Structure, RepliesExist
-    <3>2. /\ Loses(n) /\ ~BeginsToGather(n) /\ disk'[n].fencedBy = {} /\ (Behind(n)' <=> n \in group.replicas)
-          /\ \A r \in Node \ {n} : disk'[r] = disk[r]
-      BY <1>4, InOrder DEF Lose
-    <3> QED BY <3>1, <3>2, InOrder DEF DisksMove
-  <2> QED BY <1>4, <2>1, <2>2, <2>3, OneNode, Untouched DEF Lose
+  <2> DEFINE new == [generation |-> disk[n].generation + 1, behind |-> n \in group.replicas, fencedBy |-> {},
+                     epoch |-> disk[n].epoch, gatherings |-> {}]
+  <2>1. disk' = [disk EXCEPT ![n] = new] BY <1>4, InOrder DEF Lose
+  <2>2. /\ promised' = [promised EXCEPT ![n] = 0] /\ accepted' = [accepted EXCEPT ![n] = 0]
+        /\ head' = [head EXCEPT ![n] = NoHead] /\ used' = [used EXCEPT ![n] = 0] /\ UNCHANGED <<group, proposed, reads>>
+    BY <1>4 DEF Lose
+  <2>3. ChangesNode(n) BY <1>1, <2>1, <2>2, VacantHeads, InOrder DEF ChangesNode
+  <2>4. RepliesMove /\ \A s \in Node : reply'[n][s] = NoReply BY <1>4 DEF Lose, Structure, RepliesMove, RepliesExist
+  <2>5. DisksMove BY <2>1, <2>4, InOrder DEF DisksMove
+  <2> QED BY <2>2, <2>3, <2>4, <2>5, OneNode, Untouched
 <1>5. ASSUME NEW n \in Node, NEW c \in Node, FenceDisk(c, n) PROVE Effects
   <2>1. FencedByAll(n) => disk[n].fencedBy \cup {c} = disk[n].fencedBy BY <1>5 DEF FenceDisk
   <2>2. ChangesNode(n) BY <1>5, <2>1, InOrder DEF FenceDisk, ChangesNode
@@ -383,24 +443,25 @@ LEMMA HealingActions == ASSUME Structure, [HealingNext]_vars PROVE Effects
         /\ proposed' = proposed \/ (Adds(used[r], Found(r, Q)) /\ used[r] >= BallotBase)
     BY <2>1, <2>2 DEF TakesOver, HasPromises, Adds, IsHeadOf, Proposals
   <2>4. ChangesNode(r) BY <1>6, <2>1, <2>3, InOrder DEF Rejoin, ChangesNode
-  <2>5. DisksMove BY <1>6 DEF Rejoin, Structure, Durable, DisksMove
+  <2>5. DisksMove BY <1>6, <2>1 DEF Rejoin, Structure, Durable, DisksMove
   <2> QED BY <1>6, <2>3, <2>4, <2>5, OneNode, Untouched DEF Rejoin
-<1>7. ASSUME NEW n \in Node, NEW q, Gather(n, q) PROVE Effects
+<1>7. ASSUME NEW n \in Node, NEW q \in Nat, Gather(n, q) PROVE Effects
   <2>1. ChangesNode(n) BY <1>7, InOrder DEF Gather, ChangesNode
-  <2>2. DisksMove BY <1>7 DEF Gather, Structure, Durable, DisksMove
+  <2>2. DisksMove BY <1>7, Overwriting DEF Gather, Structure, Durable, DisksMove
   <2>3. ReadsMove BY <1>7, Gathering
   <2> QED BY <1>7, <2>1, <2>2, <2>3, OneNode, Untouched DEF Gather
 <1>8. ASSUME NEW n \in Node, NEW q, NEW counted, Back(n, q, counted) PROVE Effects
   <2>1. PICK b \in Nat, g \in Nat : promised' = [promised EXCEPT ![n] = b] /\ head' = [head EXCEPT ![n] = Vacant(g)]
     BY <1>8, BackTakesFloor DEF TakesFloor
-  <2>2. /\ Behind(n) /\ FencedByAll(n) /\ disk' = [disk EXCEPT ![n].behind = FALSE]
+  <2>2. /\ GoesBack(n) /\ Behind(n) /\ FencedByAll(n) /\ disk' = [disk EXCEPT ![n].behind = FALSE]
         /\ UNCHANGED <<group, accepted, used, proposed, reply, reads>>
-    BY <1>8 DEF Back
+    BY <1>8, Zenon DEF Back, GoesBack
   <2>3. ChangesNode(n) BY <1>1, <2>1, <2>2, InOrder DEF ChangesNode
   <2>4. DisksMove BY <2>2 DEF Structure, Durable, DisksMove
   <2> QED BY <2>2, <2>3, <2>4, OneNode, Untouched
 <1>9. CASE UNCHANGED vars BY <1>9, Volatile, Untouched DEF vars
-<1> QED BY <1>2, <1>3, <1>4, <1>5, <1>6, <1>7, <1>8, <1>9, RegisterActions, Numbers DEF HealingNext, Ballot, SlotFloor
+<1> QED BY <1>2, <1>3, <1>4, <1>5, <1>6, <1>7, <1>8, <1>9, RegisterActions, Numbers
+        DEF HealingNext, Ballot, ReadId, SlotFloor
 
 -----------------------------------------------------------------------------
 LEMMA FencedIsSilent ==
@@ -424,6 +485,7 @@ LEMMA StructureIsKept == ASSUME Structure, Effects PROVE Structure'
 <1>3. FencesHold' BY DEF FencesHold, DisksMove, RepliesMove, MayAnswer, IsUnfenced
 <1>4. \A r \in Node : disk[r].epoch \in Nat /\ disk'[r].epoch \in Nat /\ disk[r].epoch <= disk'[r].epoch
   BY DEF NodesOK, DisksMove
-<1>5. ReportsOK' BY <1>4, Types DEF ReportsOK, ReadsMove, ReportOf
-<1> QED BY <1>1, <1>2, <1>3, <1>5
+<1>5. ReportsOK' BY <1>4, Types, Passing DEF ReportsOK, ReadsMove, ReportOf
+<1>6. GatheringsOK' BY DEF GatheringsOK, DisksMove, ReadsMove
+<1> QED BY <1>1, <1>2, <1>3, <1>5, <1>6
 =============================================================================
