@@ -20,6 +20,8 @@ from ci.areas import BUDGETS, area_of
 
 STAGES: Final = ("lint", "test", "test-newcomer", "test-gate")
 """The Makefile's targets that the gate runs, in order."""
+NEWCOMER_SHARD: Final = "1/6"
+"""The part of `make test` that the gate repeats as an ordinary user. All of it is repeated every night."""
 TEST_STAGES: Final = ("test", "test-gate")
 """The stages whose tests are divided into areas. Each writes a JUnit file with its own name."""
 
@@ -45,7 +47,7 @@ def main(
     tests, stage_minutes, failed = list[TimedTest](), dict[str, float](), ""
     for stage in TEST_STAGES if area else STAGES:
         began_s = time.monotonic()
-        options = (f"REPORTS={reports}", f"AREA={area}", "TEST_OPTIONS=--no-skips")
+        options = (f"REPORTS={reports}", f"AREA={area}", "TEST_OPTIONS=--no-skips", f"OPTIONS=--shard={NEWCOMER_SHARD}")
         code = subprocess.run(["make", "--no-print-directory", stage, *options], check=False).returncode
         minutes = (time.monotonic() - began_s) / 60
         if stage not in TEST_STAGES:

@@ -13,6 +13,7 @@ import os
 import pwd
 import re
 import select
+import shlex
 import shutil
 import socket
 import subprocess
@@ -39,6 +40,7 @@ ALLOWED_SKIP: Final = "zfec is not installed"
 
 def main(
     python: Annotated[str, typer.Option(help="The version of Python to install from conda-forge.")] = "3.14",
+    shard: Annotated[str, typer.Option(metavar="K/N", help="Run only the Kth of N parts of `make test`.")] = "1/1",
 ) -> None:
     """Run `make demo` and `make test` as an ordinary user. Exits with 1 unless both pass."""
     if os.geteuid() != 0 or not shutil.which("micromamba"):
@@ -52,7 +54,7 @@ def main(
         subprocess.run(["chown", "--recursive", f"{USER}:", home], check=True)
         environment |= {"HOME": str(home), "TMPDIR": str(home / "tmp"), "LANG": "C", "LC_ALL": "C"}
         environment["PATH"] = str(_install_programs(home, python))
-        for command in ("make demo", "make test REPORTS=build"):
+        for command in ("make demo", f"make test REPORTS=build TEST_OPTIONS=--shard={shlex.quote(shard)}"):
             _run(command, source, environment)
             if select.select([decoy], [], [], 0)[0]:
                 _fail(f"`{command}` connected to the user's HTTP proxy or AWS endpoint")
@@ -62,7 +64,8 @@ def main(
     if unexpected := sorted({reason for reason in skips if not reason.startswith(ALLOWED_SKIP)}):
         _fail(f"`make test` skipped tests that should run everywhere: {'; '.join(unexpected)}")
     skipped = f", but {len(skips)} tests were skipped because {ALLOWED_SKIP}" if skips else ""
-    print(f"Both commands passed for an ordinary user on Python {python}{skipped}.")
+    part = "" if shard == "1/1" else f", with part {shard} of the tests"
+    print(f"Both commands passed for an ordinary user on Python {python}{part}{skipped}.")
 
 
 def _unpack_source_archive(folder: Path) -> Path:
