@@ -1,4 +1,4 @@
-# Every night: a search with fresh seeds, and all tests, in shards.
+# Every night: a search with fresh seeds, all tests in shards, and the README as an ordinary user.
 name: deep
 
 on:
@@ -42,3 +42,13 @@ jobs:
       - if: always()
         uses: actions/upload-artifact@v4
         with: {name: "deep-${{ matrix.shard }}", path: reports, if-no-files-found: ignore}
+
+  newcomer:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.11"}
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo env "PATH=$PATH" make test-newcomer
