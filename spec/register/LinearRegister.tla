@@ -20,7 +20,7 @@ CONSTANT Operation     \* the names of operations: writes and reads
 VARIABLES
     writes,            \* the writes that have taken effect, in order
     begun,             \* operation -> how many had, when it began
-    responded          \* operation -> the writes that its answer reflects, including its own
+    responded          \* operation -> the writes that its answer reflects
 
 linearVars == <<writes, begun, responded>>
 

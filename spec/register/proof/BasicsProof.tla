@@ -8,7 +8,7 @@ EXTENDS NumbersProof, RegisterInvariant
 (* NodesAreNumbers does not imply this, because Cardinality says nothing about an infinite set. *)
 ASSUME NodesAreFinite == IsFiniteSet(Node)
 
-(* No proof that extends this module expands Apply, Extended or Change.  The theorems therefore *)
+(* Only FoldProof expands Apply, Extended or Change.  The theorems of the others therefore      *)
 (* hold for any definitions that satisfy this assumption.  ApplyProof proves it for those of    *)
 (* Heads and for those of TracedHeads.                                                          *)
 ASSUME ApplyCountsGenerations ==

@@ -77,7 +77,7 @@ Includes(b, v) ==
     ELSE v <= b /\ IsPast(lineage[v], lineage[b])
 
 (* A response is chosen, and includes all that was chosen when its operation was invoked.  So it *)
-(* includes every response that any client had got by then.                                      *)
+(* includes every head that any client had got by then.                                          *)
 ResponsesAreCurrent ==
     \A o \in DOMAIN completed :
         /\ o \in DOMAIN invoked /\ completed[o] \in ChosenBallots \cup {None}
