@@ -8,8 +8,8 @@ EXTENDS NumbersProof, RegisterInvariant
 (* NodesAreNumbers does not imply this, because Cardinality says nothing about an infinite set. *)
 ASSUME NodesAreFinite == IsFiniteSet(Node)
 
-(* Only FoldProof expands Apply, Extended or Change.  The theorems of the others therefore      *)
-(* hold for any definitions that satisfy this assumption.  ApplyProof proves it for those of    *)
+(* Of the proofs that extend this module, only FoldProof expands Apply, Extended or Change.     *)
+(* The others hold for any that satisfy this assumption.  ApplyProof proves it for those of     *)
 (* Heads and for those of TracedHeads.                                                          *)
 ASSUME ApplyCountsGenerations ==
     \A change, line, h :
