@@ -181,7 +181,9 @@ def test_a_property_prunes_a_guess_and_is_reported_if_every_behaviour_breaks_it(
 
 @pytest.mark.deep
 @pytest.mark.parametrize("check_next", ["true", "false"])
-def test_a_guess_must_be_a_step_of_next(tmp_path: Path, check_next: str) -> None:
+def test_a_guess_must_be_a_step_of_next(tmp_path: Path, check_next: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Half calls no action, so with it, a verdict without check_next would say that Next is not checked.
+    monkeypatch.setattr(f"{__name__}.MANIFEST", MANIFEST.replace("Half.action", "# Half.action"))
     top = """unlogged = { actions = ['Fetch("p")', 'Fetch("m")'], bound = 20 }"""
     spec = f"check_next = {check_next}\nconstants = {{ Fetch = 'Grow' }}\n"
     spec += """definitions = '''Grow(n) == len' = [len EXCEPT ![n] = @ + 2] /\\ UNCHANGED commit'''"""
