@@ -14,7 +14,7 @@ import pytest
 from checker.testing import HistoryRecorder, assert_history
 
 ROOT = Path(__file__).parents[2]
-OF_HISTORY, OF_TRACE = re.findall("```python\n(.*?)```", (ROOT / "docs/verify/pytest.md").read_text(), re.S)
+OF_HISTORY, OF_TRACE = re.findall("```python\n(.*?)```", (ROOT / "docs/verify/search.md").read_text(), re.S)
 SYSTEMS = """
 import pytest
 from amberio_trace import Trace

@@ -228,7 +228,7 @@ def test_the_template_reports_each_verdict_on_a_new_system(wheel: Path, shell: S
 def test_actionlint_accepts_our_workflows_the_action_and_its_example(tmp_path: Path) -> None:
     workflows = shutil.copytree(ROOT / ".github/workflows", tmp_path / ".github/workflows")
     shutil.copy(ROOT / "action.yml", tmp_path)
-    example = (ROOT / "docs/verify/gating.md").read_text().split("```yaml\n")[1].partition("```")[0]
+    example = (ROOT / "docs/verify/search.md").read_text().split("```yaml\n")[1].partition("```")[0]
     (workflows / "example.yml").write_text(example.replace("OWNER/amberio@COMMIT", "./"))
     # actionlint reads only the metadata of an action, so it gets the steps as a workflow
     inputs = {name: {"type": "string"} for name in ACTION["inputs"]}

@@ -315,6 +315,6 @@ def test_a_mistake_is_reported_with_what_to_do(options: str, expected: str) -> N
 
 
 def test_the_manual_has_every_promise() -> None:
-    manual = (ROOT / "docs/verify/s3-conformance.md").read_text()
+    manual = (ROOT / "docs/verify/stores.md").read_text()
     rows = re.findall(r"^\| `([a-z0-9-]+)` \| ([A-Z][^|]*\.) \|$", manual, re.MULTILINE)
     assert rows == [(name, promise.statement) for name, promise in PROMISES.items()]
