@@ -7,6 +7,9 @@ A setting is a field of a `Section`. Its type, range, default and description st
 
 A field without a default is required. Rules that involve several settings are code, in `Section.validated`.
 The reference page and the JSON schema are generated from the same declarations (ci/reference/configuration.py).
+
+The reader is our own so that an operator gets all mistakes at once, each with a remedy. msgspec stops at the first
+mistake, and pydantic skips a model's cross-field checks once a field has failed.
 '''
 
 import functools

@@ -1,6 +1,14 @@
 """The registry of storage engines that the setting `storage.engine` can select (docs/internals/engines.md).
 
-To add an engine, add an entry to `ENGINES` and its name to `impl/config/storage.py`.
+To add an engine, add an entry to `ENGINES`. Add its name to `impl/config/storage.py`, and in `tracegen/amberio` to
+`scenarios/scenario.py` and `targets/subsystems/store/machine.py`. The simulator can run the engine if it reaches its
+files through `Disk`. An engine must keep `Batch.version`, and refuse a format that it does not know. It must pass:
+
+- `pytest -m "deep or not deep" impl/storage/tests/test_conformance*.py`;
+- `tracegen sim --target crash NAME` and `tracegen sim --target store`;
+- a copy of the scenario `engine-files` with its name in `engine`.
+
+Add a mutant for each sync that matters, such as `files-removal-not-synced`, to see that these checks would notice.
 """
 
 from collections.abc import Callable, Mapping

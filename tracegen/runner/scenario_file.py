@@ -1,4 +1,8 @@
-"""Reads and writes scenarios as TOML. A file is fully validated before anything starts, and all errors are listed."""
+"""Reads and writes scenarios as TOML. A file is fully validated before anything starts, and all errors are listed.
+
+The writer is our own, because a shrunk scenario is easiest to read with one operation on each line. As soon as one
+operation is long, tomli-w writes each as a table of several lines.
+"""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, is_dataclass, replace
