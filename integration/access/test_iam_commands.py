@@ -1,4 +1,4 @@
-"""The commands for identities, as docs/operate/iam.md uses them, on a real node."""
+"""The commands for identities, as docs/operate/security.md uses them, on a real node."""
 
 import json
 import re
@@ -13,11 +13,11 @@ from botocore.exceptions import ClientError
 from integration.support.amberio_command import amberio
 from integration.support.cluster import running
 from integration.support.iam_cluster import Caller, IamNodes
-from integration.support.packages import ROOT
+from integration.support.manual import sections
 from integration.support.s3_fixtures import outcome
 
 pytestmark = pytest.mark.gate
-PAGE = (ROOT / "docs/operate/iam.md").read_text(encoding="utf-8")
+EXAMPLE = sections("docs/operate/security.md")["give-somebody-a-key"]
 
 
 @pytest.fixture(scope="module")
@@ -37,10 +37,10 @@ def test_a_user_is_set_up_explained_and_removed_as_the_manual_says(
     nodes: IamNodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    operator, (policy,) = nodes.operator, re.findall("(?s)```json(.*?)```", PAGE.partition("## Why")[0])
+    operator, (policy,) = nodes.operator, re.findall("(?s)```json(.*?)```", EXAMPLE)
     Path("home.json").write_text(policy)
     operator.s3.create_bucket(Bucket="homes")
-    lines = re.findall("(?m)^amberio (.*)", PAGE.partition("## Why")[0])
+    lines = re.findall("(?m)^amberio (.*)", EXAMPLE)
     ann = Caller(nodes, [run(operator, f"{line} --json") for line in lines][-1])
     ann.s3.put_object(Bucket="homes", Key="ann/notes")
     with pytest.raises(ClientError) as denied:

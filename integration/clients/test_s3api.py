@@ -155,7 +155,7 @@ def test_the_examples_of_the_manual_work_as_they_are_written(tmp_path: Path) -> 
         (s3 := nodes.client()).create_bucket(Bucket="photos")
         path = f"{Path(tool('aws')).parent}:{os.environ['PATH']}"
         shell = keys_of(ENDPOINT=s3.meta.endpoint_url, HOME=str(tmp_path), PATH=path)
-        examples = {"operate/encryption": "AES256", "use/website": "hello", "use/select": '{"word":"hello"}'}
+        examples = {"operate/security": "AES256", "use/website": "hello", "use/select": '{"word":"hello"}'}
         for page, shown in examples.items():
             (code,) = re.findall(r"```sh\n(.*?)```", (ROOT / f"docs/{page}.md").read_text(encoding="utf-8"), re.DOTALL)
             assert shown in run("bash", "-ec", code, env=shell)

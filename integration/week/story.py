@@ -101,7 +101,7 @@ def upgrade(week: Week) -> None:
     """Upgrade the cluster from the previous release, with a stop of all nodes."""
     week.release = week.releases["current"]
     week.workstation.install(week.release)
-    stop, start, wait = commands("docs/operate/upgrades.md#upgrade-with-a-stop")
+    stop, start, wait = commands("docs/operate/deploy.md#upgrade-with-a-stop")
     for machine in week.nodes.values():
         week.ssh(machine, stop)
     for machine in week.nodes.values():
@@ -175,7 +175,7 @@ def rotate_the_master_key(week: Week) -> None:
         week.configure(hasty)
         runbook.follow("If another node or your copy has the key")
         runbook.until_over()
-    assert "retired" in week.terminal.follow("docs/operate/encryption.md#rotate-a-key")
+    assert "retired" in week.terminal.follow("docs/operate/security.md#rotate-a-key")
     use(new)
 
 
@@ -186,7 +186,7 @@ def rotate_the_cluster_secret(week: Week) -> None:
     for own, other in ((old, new), (new, old), (new, None)):
         week.secrets.auth = {"cluster_secret": own} | ({"other_secret": other} if other else {})
         week.configure()
-        week.terminal.follow("docs/operate/nodes.md#change-the-secret")
+        week.terminal.follow("docs/operate/security.md#change-the-secret")
     week.until_healthy()
 
 
