@@ -34,7 +34,7 @@ DENIALS: Final = frozenset(("403", "403 AccessDenied", "403 MissingAuthenticatio
 
 def main(minutes: float = 60, jobs: int = 2, seed: int = 1) -> None:
     """Search, and print the features, operations and statements that were reached. The exit code is the search's."""
-    search = Search(SearchSpace("amberio", seed), OUTPUT, jobs=jobs)
+    search = Search.of_system(SearchSpace("amberio", seed), OUTPUT, jobs=jobs)
     with Progress("reach") as progress:
         limits = Limits(seconds=60 * minutes)
         report = search.run(limits, False, observe=lambda *_: progress.notify(f"{search.report.runs} runs"))

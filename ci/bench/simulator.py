@@ -12,9 +12,11 @@ from pathlib import Path
 from tracegen.amberio.cluster.sim.cluster import SimCluster
 from tracegen.amberio.cluster.sim.simulation import simulation
 from tracegen.amberio.scenarios.scenario import ClusterShape
-from tracegen.amberio.search.seeds import SeedSearch
+from tracegen.amberio.search.sweep import Sweep
 from tracegen.amberio.targets.case import Case
 from tracegen.core.run_paths import RunPaths
+from tracegen.search.engine import Limits, Search
+from tracegen.search.strategy import SearchSpace
 
 IDLE_S = 10.0
 NODES = (1, 3, 7)
@@ -27,12 +29,10 @@ def main() -> None:
         print(f"{IDLE_S:g} simulated seconds, {count} idle nodes: {idle(count):.3f} s")
     jobs = os.cpu_count() or 1
     with tempfile.TemporaryDirectory() as keep:
-        outcomes = SeedSearch(Path(keep), jobs=jobs).results([Case(seed) for seed in SEEDS])
-        operations, began_s, runs = 0, time.monotonic(), 0
-        for outcome in outcomes:
-            operations += outcome.counts.get("operations", 0)
-            runs += 1
-        seconds = time.monotonic() - began_s
+        report = Search(Sweep([Case(seed) for seed in SEEDS]), SearchSpace("amberio", 1), Path(keep), jobs=jobs).run(
+            Limits(), shrinks=False
+        )
+    runs, operations, seconds = report.runs, report.details["counted"]["operations"], report.seconds
     print(f"{runs} runs of {operations / runs:.0f} operations on {jobs} processes: {60 * runs / seconds:,.0f} a minute")
 
 

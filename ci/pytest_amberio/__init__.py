@@ -136,7 +136,7 @@ def search_system(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Se
         try:
             space = SearchSpace(str(system), seed, known=read_known(Path(known) if known else None), **fields)
             directory = Path(runs or tmp_path_factory.mktemp("search"))
-            report = Search(space, directory, jobs=jobs, cluster=cluster).run(Limits(runs=max_runs))
+            report = Search.of_system(space, directory, jobs=jobs, cluster=cluster).run(Limits(runs=max_runs))
         except (HarnessError, CannotCheck) as error:
             raise pytest.fail.Exception(f"could not check: {error}", pytrace=False) from None
         if report.unfinished == INTERRUPTED:

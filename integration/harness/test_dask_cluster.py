@@ -57,20 +57,16 @@ def lock(tmp_path: Path) -> LockRun:
 
 
 def swarm(keep: Path, *arguments: str) -> tuple[int, dict[str, Any]]:
-    """Run `tracegen sim`, and return its exit code and its JSON summary without timings or absolute paths."""
+    """Run `tracegen sim`, and return its exit code and those results that do not depend on the order of runs."""
     result = CliRunner().invoke(
         tracegen.cli.main.app,
         ["sim", "--no-shrink", "--json", "--runs", str(keep), *MUTANT, *arguments],
     )
     assert result.stdout, result.stderr
-    tally = json.loads(result.stdout)
-    for timing in ("seconds", "runs_a_minute"):
-        del tally[timing]
-    for failure in tally["failures"]:
-        del failure["cpu_s"]
-        failure["kept"] = str(Path(failure["kept"]).relative_to(keep))
-    tally["failures"].sort(key=lambda failure: failure["seed"])
-    return result.exit_code, tally
+    report = json.loads(result.stdout)
+    totals = {key: report[key] for key in ("results", "faults", "coverage", "details")}
+    findings = {json.dumps(each["identity"]): each["runs"] for each in report["findings"]}
+    return result.exit_code, totals | {"refused": sorted(report["refused"]), "findings": findings}
 
 
 def files(folder: Path) -> dict[str, bytes | None]:
@@ -90,9 +86,10 @@ def test_a_swarm_with_a_worker_killed_midway_gives_the_same_results_as_a_local_o
         there = swarm(tmp_path / "there", "--cluster", two_workers.address, *arguments)
     here = swarm(tmp_path / "here", "--jobs", "2", *arguments)
     assert there == here
-    assert here[0] == 0 and here[1]["runs"] == 8 and len(here[1]["failures"]) > 3
-    # the runs that are kept end up here, identical to the byte
-    assert files(tmp_path / "there") == files(tmp_path / "here") != {}
+    assert here[0] == 0 and sum(here[1]["results"].values()) == 8 and len(here[1]["refused"]) > 3
+    # The runs that are kept end up here, identical to the byte. Which ones are kept depends on the order of their ends.
+    kept = [name for name in here[1]["refused"] if all((tmp_path / side / name).exists() for side in ("here", "there"))]
+    assert kept and all(files(tmp_path / "there" / name) == files(tmp_path / "here" / name) != {} for name in kept)
 
 
 def verdict(lock: LockRun, *arguments: str) -> tuple[int, dict[str, Any]]:
@@ -197,7 +194,7 @@ def refused(lock: LockRun, tmp_path: Path, address: str, *more: str) -> list[str
     arguments = ["verify", str(lock.path), "--manifest", str(lock.manifest), "--cluster", address, *more]
     check = CliRunner().invoke(checker.cli.main.app, arguments)
     assert (sim.exit_code, check.exit_code) == (2, 2), (sim.output, check.output)
-    (line,) = sim.stderr.strip().splitlines()
+    line = sim.stdout.splitlines()[-1]
     return [line, *(line for line in check.stdout.splitlines() if line.startswith("could not check"))]
 
 

@@ -62,7 +62,7 @@ ELSEWHERE = {
     "checker audit": "checker/tests/test_audit.py",
     "checker history": "checker/tests/history/test_command.py",
     "checker model": "checker/tests/specs/modelcheck/test_model.py",
-    "tracegen sim --seeds": "tracegen/amberio/search/tests/test_seeds.py",
+    "tracegen sim --seeds": "tracegen/amberio/search/tests/test_sweep.py",
     "tracegen sim --cluster": "integration/harness/test_dask_cluster.py",
     "tracegen sim --target behaviours": "tracegen/amberio/tests/sim/test_behaviours.py",
     "tracegen search": "tracegen/amberio/search/tests/test_search.py",

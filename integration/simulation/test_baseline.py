@@ -11,9 +11,8 @@ import pytest
 from tracegen.amberio.mutants import catalogue
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.search.coverage import describe, never_reached
-from tracegen.amberio.search.seeds import SeedSearch, run_case
+from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.targets.case import Case
-from tracegen.amberio.targets.table import cases_of
 
 pytestmark = pytest.mark.deep
 
@@ -51,9 +50,8 @@ def test_a_scenario_has_no_finding(name: str, tmp_path: Path) -> None:
 
 
 def test_every_seed_passes_and_all_of_the_spec_is_reached(tmp_path: Path) -> None:
-    outcomes = list(SeedSearch(tmp_path).results(cases_of("cluster", (), SEEDS)))
+    outcomes = [run_case(Case(seed), tmp_path) for seed in SEEDS]
     assert {outcome.seed: outcome.found for outcome in outcomes if outcome.found} == {}
-    assert [outcome.seed for outcome in outcomes] == list(SEEDS)
     lookups = run_case(Case(1, scenario=scenarios.find("import-beside-writes")), tmp_path)  # drawn origins are empty
     reached = {each for one in (*outcomes, lookups) for each in one.reached}
     assert [describe(branch) for branch in never_reached(reached)] == []

@@ -173,21 +173,28 @@ def search_command(
     )
     minutes = minutes or (MINUTES if cpu_minutes is None and max_runs is None else inf)
     limits = Limits(60 * minutes, 60 * (cpu_minutes or inf), max_runs, 1 if fail_fast else inf)
-    report = _with_progress(Search(space, runs, tests, jobs, cluster), limits, shrink, metrics)
-    if as_json:
-        echo_json(report)
-    else:
-        echo(report.as_text())
+    search = Search.of_system(space, runs, tests, jobs, cluster)
+    echo(f"The first seed is {space.seed}.", err=True)
+    report = run_and_print(search, limits, shrink, as_json, metrics)
     raise typer.Exit(report.verdict().exit_code)
 
 
-def _with_progress(search: Search, limits: Limits, shrinks: bool | None, metrics_address: str) -> SearchReport:
+def run_and_print(
+    search: Search, limits: Limits, shrinks: bool | None, as_json: bool, metrics_address: str = ""
+) -> SearchReport:
+    """Run a search with a line of progress on standard error, and then print its report as text or as JSON."""
     metrics, report = SearchMetrics(), search.report
-    echo(f"The first seed is {report.first_seed}.", err=True)
+    planned = None if limits.runs is None else report.saved + limits.runs
     with metrics.served(metrics_address) if metrics_address else nullcontext(), Progress("search") as progress:
 
         def observe(outcome: Outcome, seconds: float) -> None:
             metrics.count(outcome, seconds)
-            progress.notify(f"{counted(report.runs, 'run')}, {counted(len(report.new_findings), 'new finding')}")
+            runs = f"{report.runs:,} of {counted(planned, 'run')}" if planned else counted(report.runs, "run")
+            progress.notify(f"{runs}, {counted(len(report.new_findings), 'new finding')}")
 
-        return search.run(limits, shrinks, lambda line: echo(line, err=True), observe)
+        search.run(limits, shrinks, lambda line: echo(line, err=True), observe)
+    if as_json:
+        echo_json(report)
+    else:
+        echo(report.as_text())
+    return report

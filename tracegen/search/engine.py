@@ -5,7 +5,6 @@ Each finding is on disk with its run as soon as it is found, so an interruption 
 
 import os
 import pkgutil
-import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -14,7 +13,7 @@ from dataclasses import replace
 from itertools import chain, islice
 from math import inf
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Self
 
 from checker.support.progress import Notify
 from checker.support.signals import stop_signals
@@ -48,52 +47,49 @@ class Limits(NamedTuple):
 
 
 class Search:
-    """A search of one system. The constructor validates its input and creates its directory, and `run` executes it.
+    """A search of one system. The constructor creates its directory, and `run` executes it.
 
     Args:
-        runs: The directory in which the search creates its own.
-        tests: The directory for the regression tests, or None for that of the search.
-        jobs: The number of runs at a time, or None for the strategy's choice. A system that is already running
-            gets only one.
+        strategy: The part that chooses the runs.
+        space: What the user has asked for. The search itself reads only what it reports and keeps.
+        directory: The directory for the runs and the reports.
+        tests: The directory for the regression tests, or None for `directory`.
+        jobs: The number of runs at a time, or None for the strategy's choice.
         cluster: The address of a Dask scheduler, each of whose workers' threads makes one run at a time.
 
     Raises:
-        HarnessError: The plug-in, a saved scenario or the space is invalid, or a directory cannot be created.
+        HarnessError: A saved scenario or the space is invalid, or a directory cannot be created.
     """
 
     def __init__(
         self,
+        strategy: Strategy,
         space: SearchSpace,
-        runs: Path,
+        directory: Path,
         tests: Path | None = None,
         jobs: int | None = None,
         cluster: str | None = None,
     ) -> None:
-        system = load(space.system, space.options)
-        if system.running_at and cluster:
-            raise HarnessError(f"{system.name} is already running, so its runs must not overlap; leave out --cluster")
-        new_strategy = pkgutil.resolve_name(system.search_strategy) if system.search_strategy else DrawnScenarios
-        self.strategy: Strategy = new_strategy(system, space)
-        if space.since and (cluster or not self.strategy.aims):
+        if space.since and (cluster or not strategy.aims):
             raise HarnessError("--since works only with Amberio's simulator, and without --cluster; leave it out")
-        if space.keep and not self.strategy.keeps:
-            raise HarnessError(f"the search of {system.name} cannot keep its passing runs; leave out --keep")
+        if space.keep and not strategy.keeps:
+            raise HarnessError(f"the search of {space.system} cannot keep its passing runs; leave out --keep")
+        self.strategy = strategy
         self._keeps = space.keep
-        self._saved = self.strategy.saved_jobs()
-        self._directory = new_run(runs, f"search-{system.name}-{space.seed}").root
-        self._tests = tests or self._directory
+        self._saved = strategy.saved_jobs()
+        self._directory, self._tests = directory, tests or directory
         try:
-            self._directory.mkdir(parents=True)
+            self._directory.mkdir(parents=True, exist_ok=True)
             self._tests.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise HarnessError(
                 f"{error.filename} cannot be created: {error.strerror}; name another directory"
             ) from None
-        jobs = 1 if system.running_at else jobs or self.strategy.runs_per_core * len(os.sched_getaffinity(0))
-        self._workers = Workers(self._directory, jobs, cluster, self.strategy.first)
+        jobs = jobs or strategy.runs_per_core * len(os.sched_getaffinity(0))
+        self._workers = Workers(self._directory, jobs, cluster, strategy.first)
         self._begun_s: dict[str, float] = {}
         self.report = SearchReport(
-            system=system.name,
+            system=space.system,
             first_seed=space.seed,
             directory=str(self._directory),
             faults=dict.fromkeys(self.strategy.faults, 0),
@@ -102,6 +98,30 @@ class Search:
             unmatched=list(dict.fromkeys(entry.identity for entry in space.known)),
             required_actions=list(space.required_actions),
         )
+
+    @classmethod
+    def of_system(
+        cls,
+        space: SearchSpace,
+        runs: Path,
+        tests: Path | None = None,
+        jobs: int | None = None,
+        cluster: str | None = None,
+    ) -> Self:
+        """Return a search with the strategy of the plug-in `space.system`, in a new directory below `runs`.
+
+        A system that is already running gets only one run at a time.
+
+        Raises:
+            HarnessError: The plug-in is invalid, or the constructor has raised it.
+        """
+        system = load(space.system, space.options)
+        if system.running_at and cluster:
+            raise HarnessError(f"{system.name} is already running, so its runs must not overlap; leave out --cluster")
+        new_strategy = pkgutil.resolve_name(system.search_strategy) if system.search_strategy else DrawnScenarios
+        strategy, directory = new_strategy(system, space), new_run(runs, f"search-{system.name}-{space.seed}").root
+        jobs = 1 if system.running_at else jobs
+        return cls(strategy, replace(space, system=system.name), directory, tests, jobs, cluster)
 
     def run(
         self,
@@ -137,7 +157,7 @@ class Search:
         except (HarnessError, OSError) as error:
             report.unfinished = f"the search ended early: {error}"
         for name in self._begun_s:
-            shutil.rmtree(self._directory / name, ignore_errors=True)
+            self.strategy.discard(self._directory / name)
         summary = self.strategy.finish()
         report.details, report.gaps, report.change = summary.details, summary.gaps, summary.change
         report.write()
@@ -163,7 +183,7 @@ class Search:
             if not is_example:
                 RunPaths(run).delete_data()
         elif not is_example:
-            shutil.rmtree(run, ignore_errors=True)
+            self.strategy.discard(run)
         untested = [each for each in self.report.new_findings if not each.test and not each.no_test]
         for finding in untested:
             finding.no_test = "the search ended before it had written one"

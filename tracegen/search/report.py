@@ -77,6 +77,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
         status: The status of `verdict` when the report was written.
         unfinished: The reason why the search has not reached its end, or "" if it has.
         results: The number of runs by their `Result`.
+        refused: The names of all runs that have a new finding.
         saved: The number of saved scenarios. `saved_left` names those that have not been run.
         unmatched: The entries in the file of known findings that no run has matched.
         errors: The runs that could not be checked, by the gist of the reason.
@@ -97,6 +98,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
     seconds: float = 0.0
     cpu_s: float = 0.0
     results: dict[Result, int] = {}
+    refused: list[str] = []
     saved: int = 0
     saved_left: list[str] = []
     findings: list[SearchFinding] = []
@@ -129,6 +131,8 @@ class SearchReport(msgspec.Struct, kw_only=True):
         self.cpu_s = round(self.cpu_s + outcome.cpu_s, 2)
         self.saved_left = [name for name in self.saved_left if name != outcome.name]
         _add_counts(self.results, {outcome.result: 1})
+        if outcome.result == "refused":
+            self.refused.append(outcome.name)
         _add_counts(self.faults, outcome.faults)
         self._add_coverage(verdict)
         self.required_actions = list(dict.fromkeys((*self.required_actions, *verdict.required_actions)))
@@ -180,6 +184,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
         rows = {
             "search": f"{self.system}, first seed {self.first_seed}, {self.seconds:.0f} s, {self.cpu_s:.0f} s of CPU",
             "runs": _counts(self.results) + saved,
+            "refused": ", ".join(_first(self.refused, LISTED_MAX)),
             "faults": _counts(self.faults) or "none took effect",
             "coverage": self._coverage_text(),
             "limits": "\n".join(self._limit_lines()),

@@ -1,5 +1,6 @@
 """The interface between the search and whatever chooses its runs. `drawing.py` implements it for any plug-in."""
 
+import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
@@ -168,7 +169,15 @@ class Strategy(ABC):
 
     @abstractmethod
     def outcome(self, name: str, result: Any, /) -> Outcome:
-        """Return the outcome of the named job, given what its function has returned, or a `HarnessError`."""
+        """Return the outcome of the named job, given what its function has returned, or a `HarnessError`.
+
+        Raises:
+            HarnessError: The search cannot go on. It ends without success, and reports the message.
+        """
+
+    def discard(self, run: Path) -> None:
+        """Delete the directory that a job may have left, because the report does not refer to it."""
+        shutil.rmtree(run, ignore_errors=True)
 
     @abstractmethod
     def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:

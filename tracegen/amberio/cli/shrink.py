@@ -23,11 +23,11 @@ def shrink_simulated(run_paths: RunPaths, file: Path, budget_s: float | None, co
     with Progress("shrinking") as progress:
         shrunk = shrink(run_paths, budget_s or BUDGET_S, progress.notify)
     write(shrunk, file)
-    echo("\n".join(summary_of(shrunk, file)))
+    echo("\n".join(_summary(shrunk, file)))
     return _confirm(shrunk, RunPaths(run_paths.root / AGAIN)) if confirms else 0
 
 
-def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
+def _summary(shrunk: Shrunk, file: Path) -> list[str]:
     """Return lines that say how far a run was shrunk, what happens in the result, and why it fails.
 
     `file` is the path to which the small scenario was written.

@@ -1,25 +1,18 @@
-"""`tracegen sim`: runs many seeds of a target, and checks every run."""
+"""`tracegen sim`: a search whose strategy is a sweep over the given seeds of one target."""
 
-import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
-from msgspec.structs import replace
-from rich.console import Console
 
 from checker.report import as_junit
-from checker.support.progress import Progress
-from checker.support.terminal import Terminal, echo, echo_json
-from tracegen.amberio.cli.shrink import summary_of
+from checker.support.terminal import echo
+from checker.verdict import Anomaly, Check, Verdict
 from tracegen.amberio.mutants import catalogue
-from tracegen.amberio.mutants.process import call_with
-from tracegen.amberio.search.coverage import features, ranked
-from tracegen.amberio.search.seeds import SeedSearch
-from tracegen.amberio.search.shrink.shrinking import shrunk_to_file
-from tracegen.amberio.search.tally import SearchTally, failure_lines
-from tracegen.amberio.targets.case import Case, RunResult, TargetScenario
+from tracegen.amberio.search.coverage import ranked
+from tracegen.amberio.search.sweep import Sweep
+from tracegen.amberio.targets.case import TargetScenario
 from tracegen.amberio.targets.table import (
     DEFAULT_PROFILE,
     PROFILES,
@@ -29,14 +22,12 @@ from tracegen.amberio.targets.table import (
     find_target,
     with_profile,
 )
-from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs, Seeds, parse_seeds
+from tracegen.cli.options import RUNS, AsJson, Jobs, Mutants, Runs, Seeds, parse_seeds
+from tracegen.cli.search import run_and_print
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPaths
-
-KEPT_MAX: Final = 50
-"""The maximum number of failing runs that are printed and kept; further ones are only counted."""
-SHRUNK_MAX: Final = 3
-"""The maximum number of failing runs that are shrunk at once; `tracegen shrink` can shrink any other."""
+from tracegen.search.engine import Limits, Search
+from tracegen.search.report import SearchReport
+from tracegen.search.strategy import SearchSpace
 
 
 def sim_command(
@@ -69,7 +60,7 @@ def sim_command(
     rank: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write the seeds that cover most of the spec to this file.")
     ] = None,
-    shrink: Annotated[bool, typer.Option(help="Reduce the first failing runs to small scenarios or tests.")] = True,
+    shrink: Annotated[bool, typer.Option(help="Shrink the tests of the first findings.")] = True,
     junit: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write the verdict to this file, as JUnit XML.")
     ] = None,
@@ -77,8 +68,9 @@ def sim_command(
 ) -> None:
     """Simulate a cluster, or a part of one, with many seeds.
 
-    The same seed gives the same run. Every run is checked at once, and kept if it fails. If the target has traces, TLC
-    replays them; `checker verify` on a kept run explains a refusal in full.
+    The same seed gives the same run. Every run is checked at once; if the target has traces, TLC replays them. As in
+    `tracegen search`, failing runs are grouped by finding, and each finding gets a pytest module. Its first three runs
+    are kept, and `checker verify` on one of them explains a refusal in full.
 
     For --cluster, start `dask scheduler`, and `dask worker ADDRESS` on each machine, all with the same Amberio. Kept
     runs are sent here.
@@ -95,7 +87,9 @@ def sim_command(
         target = with_profile(profile)
     if lists:
         return echo(_listing(target))
-    cases = cases_of(target, scenarios or (), parse_seeds(seeds))
+    # A finding's test names its scenario, and must work in any directory.
+    scenarios = [str(Path(each).resolve()) if each.endswith(".toml") else each for each in scenarios or ()]
+    cases = cases_of(target, scenarios, parse_seeds(seeds))
     catalogue.changes_of(mutant or ())
     if cluster is not None and jobs is not None:
         raise HarnessError("--jobs is for the processes of this machine, --cluster for those of others; give one")
@@ -103,23 +97,25 @@ def sim_command(
         raise HarnessError("--rank is for generated clusters and the unmutated server; omit --mutant")
     for file in filter(None, (rank, junit)):
         _require_writable(file)
-    search = SeedSearch(runs, tuple(mutant or ()), min(jobs or CORES, len(cases)), cluster, keep_all)
-    results = search.results(cases)
-    console, tally = Terminal(stderr=as_json, markup=False), SearchTally()
-    with Progress(target, f"0 of {len(cases)} runs") as progress:
-        _follow(_ranking(results, rank) if rank else results, len(cases), tally, console, progress)
-    if shrink and find_target(target).generator:
-        _shrink_first(tally, console)
-    elif shrink and tally.failing:
-        _print_test(next(case for case in cases if case.name == tally.failing[0].case), search.mutants, console)
-    if as_json:
-        echo_json(tally.as_dict())
-    else:
-        _print_summary(tally, console)
-    verdict = tally.verdict(is_mutated=bool(mutant))
+    sweep = Sweep(cases, mutant or (), keeps_all=keep_all, ranks=bool(rank))
+    search = Search(sweep, SearchSpace("amberio", cases[0].seed, keep=keep_all), runs, jobs=jobs, cluster=cluster)
+    report = run_and_print(search, Limits(runs=len(sweep.cases)), shrink, as_json)
+    if rank and not report.unfinished:
+        rank.write_text("".join(f"{seed}\n" for seed in ranked(sweep.covered)))
+    verdict = _on_mutant(report, as_json) if mutant else report.verdict()
     if junit:
         junit.write_bytes(as_junit(verdict))
     raise typer.Exit(verdict.exit_code)
+
+
+def _on_mutant(report: SearchReport, as_json: bool) -> Verdict:
+    """Return the verdict on a sweep with a deliberate bug, which some run must catch, and print what it means."""
+    reasons = list(report.verdict().reasons)
+    if reasons:
+        return Verdict(run="sim", checks=[Check("mutant", reasons=reasons)])
+    text = "the mutant was caught, as it should be" if report.refused else "no run has caught the mutant"
+    echo(f"{text.capitalize()}.", err=as_json)
+    return Verdict(run="sim", checks=[Check("mutant", [] if report.refused else [Anomaly("escaped", text)])])
 
 
 def _listing(target: str) -> str:
@@ -141,54 +137,3 @@ def _require_writable(file: Path) -> None:
         file.open("a").close()
     except OSError as error:
         raise HarnessError(f"{file} cannot be written: {error.strerror}") from None
-
-
-def _follow(results: Iterator[RunResult], count: int, tally: SearchTally, console: Console, progress: Progress) -> None:
-    """Count the results, and print failures as they come."""
-    for result in results:
-        if result.found and len(tally.failing) >= KEPT_MAX:
-            shutil.rmtree(result.kept, ignore_errors=True)
-            result = replace(result, kept="")
-        elif result.found:
-            console.print("\n".join(failure_lines(result)))
-        tally.add(result)
-        pace = f"{tally.runs_a_minute:,.0f} a minute, {(count - tally.runs) / tally.runs_a_minute:.0f} min left"
-        progress.notify(f"{tally.runs} of {count} runs, {len(tally.failing)} failures, {pace}")
-
-
-def _print_summary(tally: SearchTally, console: Console) -> None:
-    if (faults := tally.table()).rows:
-        console.print(faults)
-    if tally.reached:
-        console.print(tally.seldom())
-    console.print("\n".join(tally.lines()))
-
-
-def _ranking(results: Iterator[RunResult], file: Path) -> Iterator[RunResult]:
-    """Yield each result, and then write the passing seeds that cover most of the spec to `file`."""
-    runs = {}
-    for result in results:
-        if not result.found:
-            runs[result.seed] = features(result.reached, result.effective)
-        yield result
-    file.write_text("".join(f"{seed}\n" for seed in ranked(runs)))
-
-
-def _shrink_first(tally: SearchTally, console: Console) -> None:
-    """Shrink the first failing runs. If one cannot be reproduced, print that and keep it as it is."""
-    for result in [result for result in tally.failing if result.kept][:SHRUNK_MAX]:
-        run_paths = RunPaths(Path(result.kept))
-        with Progress(f"shrinking {result.case}") as progress:
-            try:
-                shrunk = shrunk_to_file(run_paths, notify=progress.notify)
-            except HarnessError as error:
-                console.print(f"{result.case} cannot be shrunk: {error}")
-                continue
-        console.print("\n".join(summary_of(shrunk, run_paths.shrunk)))
-
-
-def _print_test(case: Case, mutants: Sequence[str], console: Console) -> None:
-    with Progress(f"shrinking {case.name}"):
-        test = call_with(mutants, find_target(case.target).shrunk_test, case)
-    if test:
-        console.print(f"{case.name} as a test:\n\n{test}", soft_wrap=True)

@@ -66,11 +66,6 @@ def never_reached(tuples: Iterable[Reached]) -> list[Branch]:
     return [branch for branch in _all() if branch not in reached and branch not in UNREACHABLE]
 
 
-def actions() -> tuple[str, ...]:
-    """Return the names of all actions of the register spec, in the order of its manifest."""
-    return tuple(_manifest().kinds)
-
-
 def describe(branch: Branch) -> str:
     return " ".join(part for part in branch if part)
 

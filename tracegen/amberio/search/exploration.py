@@ -18,7 +18,7 @@ from checker.verdict.identity import Identity
 from checker.verdict.scope import counted
 from tracegen.amberio.cluster.checking import own_cpu_s
 from tracegen.amberio.mutants.catalogue import SOURCES, changes_of
-from tracegen.amberio.mutants.process import first_line, mutants_here
+from tracegen.amberio.mutants.process import mutants_here
 from tracegen.amberio.search.aiming.aim import Aim, relevant_statements
 from tracegen.amberio.search.aiming.base import UNKNOWN_CAUSE, OnBase, export, replay_on_base
 from tracegen.amberio.search.aiming.change import Change
@@ -26,20 +26,19 @@ from tracegen.amberio.search.aiming.index import RUNS_MAX, CoverageIndex, Indexe
 from tracegen.amberio.search.aiming.probes import MEASURING, take_covered
 from tracegen.amberio.search.crossing import CrossedScenarios, DrawnRotations
 from tracegen.amberio.search.profiles import Profile, traits_of, undirected
-from tracegen.amberio.search.regression import as_written, file_name, shrunk_tests, whole_tests
-from tracegen.amberio.search.repeating import Failure, NotRepeated, crashed, with_alarm, write_failing
+from tracegen.amberio.search.regression import as_written, file_name, whole_tests
+from tracegen.amberio.search.repeating import NotRepeated, with_alarm, write_failing
 from tracegen.amberio.search.seeds import run_case
+from tracegen.amberio.search.simulated import SimulatorStrategy
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.model import WITHOUT_TLC
 from tracegen.amberio.targets.table import TARGETS, find_target
 from tracegen.backends.child import ChildDied
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import System
-from tracegen.search.strategy import ChangeCoverage, Outcome, SearchSpace, ShrunkTest, Strategy, Summary
+from tracegen.search.strategy import ChangeCoverage, Outcome, SearchSpace, Strategy, Summary
 from tracegen.search.workers import Job
 
-CRASHED_RUN_S: Final = 4.0
-"""The processor time that is counted for a run whose process has died."""
 NOT_REPLAYED: Final = f"{UNKNOWN_CAUSE}: the run was not repeated on the base revision"
 
 
@@ -58,7 +57,7 @@ class MeasuredRun(NamedTuple):
     on_base: OnBase | None = None
 
 
-class Exploration(Strategy):
+class Exploration(SimulatorStrategy):
     """A search with short runs of several simulator targets, which may aim at the change since a revision.
 
     The constructor raises `HarnessError` if a target or the revision does not exist, or if an option does not apply.
@@ -68,7 +67,6 @@ class Exploration(Strategy):
         exercised, errors: The unions of those fields of all `RunResult`s.
     """
 
-    shrinks = True
     aims = True
 
     def __init__(self, space: SearchSpace) -> None:
@@ -77,17 +75,15 @@ class Exploration(Strategy):
         mutants, targets = space.options.get("mutant", "").splitlines(), list(space.targets or TARGETS)
         for name in targets:
             find_target(name)
-        self.first = f"{first_line(mutants)}; {MEASURING}"
+        super().__init__(mutants)
+        self.first += f"; {MEASURING}"
         self.coverage, self.exercised, self.errors = CoverageIndex(), set[str](), set[tuple[str, str]]()
-        self._space, self._mutants = space, mutants
+        self._space = space
         self._totals = {name: defaultdict[str, float](int) for name in targets}
         self._runnable = set(targets)
         self._undirected = undirected(space.seed, targets)
         self._running: dict[str, tuple[Profile, int, Case]] = {}
         self._begun: set[str] = set()
-        self._failed: dict[str, tuple[Case, RunResult]] = {}
-        self._tests: dict[str, Failure] = {}
-        self._shrunk: set[str] = set()
         self._caused: set[Identity] = set()
         self._base = tempfile.TemporaryDirectory(prefix="amberio-base-")
         self._change = Change.since(space.since, SOURCES, changes_of(mutants)) if space.since else None
@@ -110,37 +106,19 @@ class Exploration(Strategy):
     def outcome(self, name: str, run: MeasuredRun | HarnessError) -> Outcome:
         profile, seed, case = self._running.pop(name)
         if isinstance(run, ChildDied):
-            run = MeasuredRun(replace(crashed(run), case=name, seed=case.seed, cpu_s=CRASHED_RUN_S))
-            self._shrunk.add(name)  # the shrinker would crash or hang, too
+            run = MeasuredRun(self.result_of_death(case, run))
         elif isinstance(run, HarnessError):
             self._runnable.discard(case.target)
             return Outcome(name, Verdict(checks=[run_check((), [f"{case.target} could not be run: {run}"])]))
         self._count(IndexedRun(profile, seed, traits_of(case), run.result.cpu_s), run)
         result, verdict, on_base = run.result, run.result.verdict, run.on_base
-        if result.found:
-            self._failed[name] = case, result
+        self.remember(case, result)
         if on_base and on_base.result == "same":
             verdict = _as_known(verdict, on_base.text)
         elif on_base and on_base.result == "passes":
             self._caused.update(verdict.findings)
         cause = on_base.text if on_base else NOT_REPLAYED if self._change else ""
         return Outcome(name, verdict, result.effective, result.cpu_s, may_be_inadequate=True, cause=cause)
-
-    def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:
-        test = self._tests.get(run.name)
-        if not test or identity not in test.findings:  # the findings of a run share a test if it shows them
-            case, result = self._failed[run.name]
-            sources = whole_tests(case, replace(result, kept=str(run)))
-            test = self._tests[run.name] = write_failing(
-                sources, {identity}, directory / file_name(case), self._mutants
-            )
-        return test.file
-
-    def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[ShrunkTest] | None:
-        if run.name in self._shrunk:  # shrinking takes minutes, so it aims only at a run's first finding
-            return None
-        self._shrunk.add(run.name)
-        return Job(run.name, partial(_shrink, *self._failed[run.name], identity, test))
 
     def finish(self) -> Summary:
         self.coverage.save()
@@ -206,15 +184,3 @@ def _run(case: Case, base: _Base | None, runs: Path) -> MeasuredRun:
     except NotRepeated as error:
         on_base = OnBase("unknown", f"{UNKNOWN_CAUSE}: {error}")
     return MeasuredRun(replace(result, cpu_s=result.cpu_s + own_cpu_s() - began_s), covered, on_base)
-
-
-def _shrink(case: Case, result: RunResult, finding: Identity, whole: Path, runs: Path) -> ShrunkTest:
-    result = replace(result, kept=result.kept and str(runs / case.name))  # it may have run on another machine
-    sources = iter(partial(with_alarm, next, shrunk_tests(case, result, finding), ""), "")
-    try:
-        test = write_failing(sources, {finding}, whole.with_stem(f"{whole.stem}_shrunk"), mutants_here())
-    except NotRepeated:
-        return ShrunkTest(whole, {finding}, "the test repeats the whole run")
-    except Exception as error:  # a bug of the shrinker must not lose the finding
-        raise HarnessError(repr(error)) from None
-    return ShrunkTest(test.file, test.findings, "the test is shrunk")

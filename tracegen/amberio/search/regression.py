@@ -27,7 +27,6 @@ from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.search.shrink.shrinking import BUDGET_S, shrink
-from tracegen.amberio.search.tally import failure_lines
 from tracegen.amberio.sequences.workload import TEST_FILE
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import find_target
@@ -40,6 +39,7 @@ from tracegen.runner.scenario_file import to_toml
 RUNS: Final = Path("runs/regressions")
 """The directory in which a regression test keeps its run if it fails."""
 COMMENT_COLUMNS: Final = 118
+FINDINGS_SHOWN: Final = 3
 
 
 def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "") -> None:
@@ -55,7 +55,7 @@ def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "") ->
     """
     result = run_case(Case(seed, target, scenario), RUNS, mutants_here())
     if result.found:
-        raise FailedRun("\n".join(failure_lines(result)), result.verdict.anomalies)
+        raise FailedRun("\n".join(_failure_lines(result)), result.verdict.anomalies)
 
 
 def replay_scenario(target: str, text: str) -> None:
@@ -96,9 +96,16 @@ def shrunk_tests(case: Case, result: RunResult, finding: Identity) -> Iterator[s
     return _with_comment(case, result, _shrunk_sources(case, result, finding))
 
 
+def _failure_lines(result: RunResult) -> list[str]:
+    """Return lines that describe a failed run: its case, the failed checks, its directory and its first findings."""
+    texts = [line for text in result.found[:FINDINGS_SHOWN] for line in text.strip().splitlines()[-6:]]
+    where = f"; kept in {result.kept}" if result.kept else ""
+    return [f"{result.case} FAILS ({', '.join(result.by)}){where}"] + [f"    {text}" for text in texts]
+
+
 def _with_comment(case: Case, result: RunResult, sources: Iterable[str]) -> Iterator[str]:
     finding = "".join(filter(str.isprintable, result.headline))
-    lines = [f"`tracegen search` found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
+    lines = [f"A search found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
     # The first two lines are fixed, because Python would read a finding with "coding:" there as an encoding.
     comment = "# A regression test.\n" + "".join(f"# {line}\n" for line in lines)
     return (f"{comment}\n{source}" for source in sources if source)

@@ -1,37 +1,21 @@
-"""Runs many cases of any target: in this process, in several, or on a Dask cluster, with bounded work in flight.
-
-A run's directory is kept only if it is needed. If a Dask worker dies, its cases are run again elsewhere. This is safe:
-workers store nothing, and the same case gives the same run.
-"""
+"""Runs and checks one case of any target of the simulator. The run's directory is kept only if it is needed."""
 
 import gc
 import shutil
 import tempfile
 import traceback
-from collections.abc import Iterator, Sequence
-from contextlib import closing
-from dataclasses import dataclass
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 from msgspec.structs import replace
 
 from tracegen.amberio.cluster.checking import HARNESS, own_cpu_s
-from tracegen.amberio.mutants.process import call_with, first_line, mutants_here
+from tracegen.amberio.mutants.process import call_with, mutants_here
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import find_target
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
-from tracegen.search.workers import Job, Workers
-
-CHUNK_CASES: Final = 10
-"""The maximum number of cases that a process runs before it reports them."""
-CHUNKS_MIN: Final = 4
-"""The minimum number of chunks into which cases are split if possible, so that a few cases still run in parallel."""
-
-Chunk = Sequence[Case]
-"""A batch of cases that one worker process runs before it reports their results."""
 
 
 def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool = False) -> RunResult:
@@ -64,51 +48,6 @@ def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool 
             result = replace(result, kept=str(shutil.move(run_paths.root, _vacated(runs / case.name))))
     gc.collect(1)  # nothing is collected during a simulation, so all of its objects are young
     return replace(result, case=case.name, seed=case.seed, cpu_s=round(own_cpu_s() - began_s, 2))
-
-
-@dataclass(frozen=True)
-class SeedSearch:
-    """A runner for many cases, in local processes or on a Dask cluster.
-
-    Attributes:
-        runs: The directory below which failing runs are kept.
-        mutants: The deliberate bugs to apply in every run.
-        jobs: The number of local processes, if there is no Dask cluster.
-        cluster: The address of a Dask scheduler, or None to run on this machine.
-        keep_all: Whether to keep passing runs too, provided that they exercised enough to count as evidence.
-    """
-
-    runs: Path
-    mutants: tuple[str, ...] = ()
-    jobs: int = 1
-    cluster: str | None = None
-    keep_all: bool = False
-
-    def results(self, cases: Sequence[Case]) -> Iterator[RunResult]:
-        """Run all cases, and yield their results in no particular order. Raises HarnessError if workers fail."""
-        if self.cluster is None and self.jobs == 1:
-            yield from (run_case(case, self.runs, self.mutants, keep=self.keep_all) for case in cases)
-            return
-        workers = Workers(self.runs, self.jobs, self.cluster, first_line(self.mutants))
-        jobs = (
-            Job(f"{each[0].name} to {each[-1].name}", partial(_run_chunk, each, self.keep_all))
-            for each in _chunks(cases)
-        )
-        finished = workers.results(jobs)
-        with closing(finished):
-            for _, results in finished:
-                if isinstance(results, HarnessError):
-                    raise results
-                yield from (replace(each, kept=each.kept and str(self.runs / each.case)) for each in results)
-
-
-def _chunks(cases: Sequence[Case]) -> Iterator[Chunk]:
-    size = max(1, min(CHUNK_CASES, len(cases) // CHUNKS_MIN))
-    return (cases[at : at + size] for at in range(0, len(cases), size))
-
-
-def _run_chunk(chunk: Chunk, keep: bool, runs: Path) -> list[RunResult]:
-    return [run_case(case, runs, mutants_here(), keep=keep) for case in chunk]
 
 
 def _vacated(directory: Path) -> Path:

@@ -94,13 +94,6 @@ def shrink(
         )
 
 
-def shrunk_to_file(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
-    """Reduce a failing run with `shrink`, write the small scenario into the run's directory, and return the result."""
-    shrunk = shrink(run_paths, budget_s, notify)
-    write(shrunk, run_paths.shrunk)
-    return shrunk
-
-
 def _timeline_of(run_paths: RunPaths, scenario: AmberioScenario) -> list[str]:
     history = read_operations(run_paths.history)
     injections = read_faults(run_paths)
