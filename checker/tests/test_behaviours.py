@@ -85,7 +85,7 @@ def idioms(tmp_path_factory: pytest.TempPathFactory) -> Behaviours:
 
 
 def test_the_example_of_the_manual_passes_and_fails_as_described(tmp_path: Path) -> None:
-    code, page = (EXAMPLE / "test_cache.py").read_text(), (ROOT / "docs/verify/behaviours.md").read_text()
+    code, page = (EXAMPLE / "test_cache.py").read_text(), (ROOT / "docs/verify/specs.md").read_text()
     assert code[code.index("class CacheDriver") :] in page and (EXAMPLE / "Cache.tla").read_text() in page
     runpy.run_path(str(EXAMPLE / "test_cache.py"))["test_the_cache_follows_its_spec"]()
     (tmp_path / "broken.py").write_text(re.sub(r".*move_to_end.*", "", code))

@@ -1,4 +1,4 @@
-"""The emitters of all four languages keep the promises of docs/verify/emitters.md, as the checker reads their files.
+"""The emitters of all four languages keep the promises of docs/verify/traces.md, as the checker reads their files.
 
 Each has a driver in emitters/, with the arguments `DIRECTORY NODE TICKS COUNT:CAUSE...`. It first tries an event with a
 reserved field. One thread for each COUNT:CAUSE then continues that lane of a relay, and prints the id of each Tick,
@@ -105,7 +105,8 @@ def driver(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 def run(tmp_path: Path) -> Path:
     """A run whose lanes were opened by the ten lines of shell in the documentation."""
     (tmp_path / "traces").mkdir()
-    emitter = (ROOT / "docs/verify/emitters.md").read_text(encoding="utf-8").split("```sh\n")[1].split("```")[0]
+    section = (ROOT / "docs/verify/traces.md").read_text(encoding="utf-8").partition("### The format")[2]
+    emitter = section.split("```sh\n")[1].split("```")[0]
     opening = "".join(f"""emit Open '"lane":"{lane}"'\n""" for lane in LANES)
     subprocess.run(
         ["sh", "-c", f'traces=traces node=shell\n{emitter}{opening}emit Last "" $id'], cwd=tmp_path, check=True

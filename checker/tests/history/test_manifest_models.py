@@ -101,6 +101,7 @@ def test_a_model_beside_the_manifest_refuses_a_run_that_tlc_accepts(lock: LockRu
 
 def test_the_model_in_the_manual_works(lock: LockRun) -> None:
     page = (Path(__file__).parents[3] / "docs/reference/manifests.md").read_text(encoding="utf-8")
-    lock.manifest.with_name("fences.py").write_text(page.partition("```python")[2].partition("```")[0])
+    section = page.partition("## History models")[2]
+    lock.manifest.with_name("fences.py").write_text(section.partition("```python")[2].partition("```")[0])
     (anomaly,) = checked(lock, "fences.py", FIRST, SECOND, FIRST).anomalies
     assert anomaly.explanation == "1 was given twice"

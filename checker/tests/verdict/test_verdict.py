@@ -33,6 +33,6 @@ def test_checks_of_one_name_are_merged() -> None:
 
 
 def test_the_manual_has_every_field() -> None:
-    manual = (Path(__file__).parents[3] / "docs/reference/verdict.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/runs.md").read_text()
     fields = (*Verdict.__struct_fields__, *Check.__struct_fields__, *Anomaly.__struct_fields__)
     assert [name for name in fields if f"`{name}`" not in manual] == []
