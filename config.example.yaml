@@ -1,5 +1,5 @@
 # One node that serves only this machine. Copy this file to config.yaml, and run `amberio server --config config.yaml`.
-# docs/tutorial/cluster.md adds nodes, and docs/reference/configuration.md lists every setting.
+# docs/tutorial/cluster.md adds nodes, and docs/reference/configuration.md describes the settings.
 
 registry:
   backend: embedded

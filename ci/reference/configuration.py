@@ -6,7 +6,9 @@ import inspect
 import itertools
 import math
 import re
+import textwrap
 from collections.abc import Iterator, Mapping
+from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
 from impl.config.schema import Agreed, Derived, Range, Section, Setting, full_key, settings_in
@@ -18,7 +20,12 @@ _INTRODUCTION: Final = """\
 
 <!-- written by `make reference` -->
 
-This page lists every setting of a node. For a first configuration, see [Run three nodes](../tutorial/cluster.md).
+This page describes the settings that an operator sets. For a first configuration, see
+[Run three nodes](../tutorial/cluster.md).
+
+**A setting that an operator rarely needs, such as a timeout or a batch size, is only named here.** The
+[JSON schema](configuration.schema.json) has the description, type, range and default of every setting. It also has the
+keys of `advanced`, and the alternative names of some keys.
 
 - The configuration is a YAML file, and all nodes of a cluster can use the same file. An unknown key is refused.
 - A file that contains a secret must be private (`chmod 600`).
@@ -27,10 +34,43 @@ This page lists every setting of a node. For a first configuration, see [Run thr
 - `SIGHUP` reloads the file. [Restarts](../operate/restarts.md) says which changes then take effect.
 - A setting that is marked *agreed* must be [the same on all nodes](../tutorial/cluster.md#agreed-settings).
 
-For completion and checks in your editor, point it to the [JSON schema](configuration.schema.json), for example with the
-first line `# yaml-language-server: $schema=docs/reference/configuration.schema.json`. The schema knows keys, types and
-ranges. Required keys, and rules that involve several keys, are checked when a node starts.
+For completion and checks in your editor, begin the file with
+`# yaml-language-server: $schema=docs/reference/configuration.schema.json`. Required keys, and rules that involve
+several keys, are checked when a node starts.
 """
+_ALIAS: Final = "Another name of"
+COMMON_NUMBERS: Final = (
+    "initial_cluster.*",
+    "bodies.replication",
+    "bodies.rs.*",
+    "bodies.lrc.*",
+    "cache.size_bytes",
+    "archive.lag_*",
+    "trace.verify_every_s",
+    "limits.connections_per_address_max",
+    "limits.http_workers",
+)
+"""The patterns of the numeric settings that the page describes. It only names all other numbers."""
+RARE_SETTINGS: Final = (
+    "*.trace_file",
+    "s3.signature_v2",
+    "storage.wal.*",
+    "bodies.*backend",
+    "encryption.vault.mount",
+    "encryption.vault.namespace",
+    "archive.s3.addressing",
+    "archive.s3.credentials.session_token",
+    "archive.s3.requester_pays",
+    "site.*",
+    "registry.gossip.*",
+    "healing.enabled",
+    "jobs.*",
+    "routes.*",
+    "log.etcd.maintain",
+    "log.low_water_mark",
+    "enable_erasure_coding",
+)
+"""The patterns of the settings that the page only names, although they are not numbers."""
 
 
 class DocumentedKey(NamedTuple):
@@ -44,6 +84,18 @@ class DocumentedKey(NamedTuple):
     setting: Setting
     description: str
     is_agreed: bool
+
+    @property
+    def is_alias(self) -> bool:
+        """Whether the key is only another name of a setting."""
+        return self.description.startswith(_ALIAS)
+
+    @property
+    def is_rare(self) -> bool:
+        """Whether the page only names the key, and leaves its description to the schema."""
+        if self.setting.kind in (int, float):
+            return not any(fnmatchcase(self.name, pattern) for pattern in COMMON_NUMBERS)
+        return any(fnmatchcase(self.name, pattern) for pattern in RARE_SETTINGS)
 
 
 def keys(section: type[Section] = ServerSettings, parent: str = "", is_agreed: bool = False) -> Iterator[DocumentedKey]:
@@ -62,29 +114,29 @@ def keys(section: type[Section] = ServerSettings, parent: str = "", is_agreed: b
             continue
         suffix = ".NODE" if setting.container is Mapping else ""
         yield DocumentedKey(name + suffix, setting, _docstrings(section)[setting.name], agreed)
-        yield from (DocumentedKey(alias, setting, f"Another name of `{name}`.", agreed) for alias in aliases)
+        yield from (DocumentedKey(alias, setting, f"{_ALIAS} `{name}`.", agreed) for alias in aliases)
 
 
 def document() -> str:
-    """Return the Markdown page of all settings, with a table for each section and one for the top-level keys."""
+    """Return the Markdown page of the settings, with a part for each section and one for the top-level keys."""
     summaries = {each.keys[0]: inspect.getdoc(each.kind) for each in settings_in(ServerSettings) if each.is_section}
-    tables: dict[str, list[str]] = {}
-    for name, setting, description, is_agreed in keys():
-        section, key = name.split(".", 1) if "." in name else ("", name)
-        meaning = description + " *Agreed.*" * is_agreed
-        tables.setdefault(section, []).append(f"| `{key}` | {_values(setting)} | {_default(setting)} | {meaning} |")
-    lines = []
-    for section in sorted(tables, key=lambda name: not name):
-        lines.append(f"## `{section}`\n" if section else "## Keys at the top level\n")
-        lines += [f"{summaries[section]}\n"] if section in summaries else []
-        lines += ["| key | value | default | meaning |", "|---|---|---|---|", *tables[section], ""]
-    return _INTRODUCTION + "\n" + re.sub(r"docs/(\w+/([\w-]+\.md)[#\w-]*)", r"[`\2`](../\1)", "\n".join(lines))
+    sections: dict[str, list[DocumentedKey]] = {}
+    for key in keys():
+        if not key.is_alias:
+            sections.setdefault(key.name.split(".")[0] if "." in key.name else "", []).append(key)
+    parts = []
+    for section in sorted(sections, key=lambda name: not name):
+        parts += [f"## `{section}`" if section else "## Keys at the top level", summaries.get(section)]
+        if section != "advanced":
+            parts += _describe(section, sections[section])
+    text = "\n\n".join(filter(None, parts))
+    return _INTRODUCTION + "\n" + re.sub(r"docs/(\w+/([\w-]+\.md)[#\w-]*)", r"[`\2`](../\1)", text) + "\n"
 
 
 def json_schema() -> dict[str, Any]:
-    """Return the JSON Schema of the configuration file, which gives editors each key's type, range and description."""
+    """Return the JSON Schema of the configuration file, with each key's description, type, range and default."""
     root = _mapping()
-    for name, setting, description, _ in keys():
+    for name, setting, description, is_agreed in keys():
         *sections, key = name.split(".")
         parent = root
         for section in sections:
@@ -92,11 +144,31 @@ def json_schema() -> dict[str, Any]:
             child = parent["properties"].setdefault(section.removesuffix("[]"), empty)
             parent = child.get("items", child)
         value = {"type": "array", "items": _schema(setting)} if setting.container is tuple else _schema(setting)
+        value = _annotations(setting, description, is_agreed) | value
         if setting.container is Mapping:
-            parent["additionalProperties"] = {"description": description, **value}
+            parent["additionalProperties"] = value
         else:
-            parent["properties"][key] = {"description": description, **value}
+            parent["properties"][key] = value
     return root
+
+
+def _describe(section: str, members: list[DocumentedKey]) -> Iterator[str]:
+    """Yield a section's table and the names of its rare keys. Keys that are described alike share a row."""
+    rows: dict[str, list[DocumentedKey]] = {}
+    for key in members:
+        meaning = key.description + " *Agreed.*" * key.is_agreed
+        rows.setdefault(f"{_values(key.setting)} | {_default(key.setting)} | {meaning}", []).append(key)
+    table, rare = [], []
+    for cells, alike in rows.items():
+        names = ", ".join(f"`{key.name.removeprefix(f'{section}.')}`" for key in alike)
+        if all(key.is_rare for key in alike):
+            rare.append(names)
+        else:
+            table.append(f"| {names} | {cells} |")
+    if table:
+        yield "\n".join(["| key | value | default | meaning |", "|---|---|---|---|", *table])
+    if rare:
+        yield textwrap.fill(f"In the schema: {', '.join(rare)}.", 120)
 
 
 @functools.cache
@@ -113,7 +185,9 @@ def _docstrings(section: type) -> dict[str, str]:
 
 
 def _values(setting: Setting) -> str:
-    text = " or ".join(f"`{choice}`" for choice in setting.choices) or setting.expected.removeprefix("a ")
+    if setting.kind is bool:
+        return "boolean"
+    text = ", ".join(f"`{choice}`" for choice in setting.choices) or setting.expected.removeprefix("a ")
     text = re.sub(r"\d{6,}", lambda digits: _short(int(digits[0])), text)
     return f"list of {text}" if setting.container is tuple else text
 
@@ -137,9 +211,20 @@ def _default(setting: Setting) -> str:
     return "required" if setting.is_required else ""
 
 
+def _annotations(setting: Setting, description: str, is_agreed: bool) -> dict[str, Any]:
+    """Return the schema's keywords for a setting's description and default. A derived default is given in words."""
+    description += " All nodes must have the same value." * is_agreed
+    if derived := setting.marker(Derived):
+        return {"description": f"{description} Default: {derived.description}."}
+    if setting.is_required:
+        return {"description": f"{description} Required."}
+    default = list(setting.default) if isinstance(setting.default, tuple) else setting.default
+    return {"description": description} | ({"default": default} if _default(setting) else {})
+
+
 def _schema(setting: Setting) -> dict[str, Any]:
     if setting.choices:
-        return {"enum": list(setting.choices)}
+        return {"type": "string", "enum": list(setting.choices)}
     types = {bool: "boolean", int: "integer", float: "number", str: ["string", "integer"]}
     schema: dict[str, Any] = {"type": types.get(setting.kind, "string")}
     if bounds := setting.marker(Range):

@@ -2,6 +2,7 @@
 
 import re
 import tomllib
+from fnmatch import fnmatchcase
 from typing import Any
 
 import jsonschema
@@ -13,6 +14,8 @@ import tracegen.cli.main
 from checker.cli.program import ExitCodes
 from checker.trace import manifest
 from ci.reference import GENERATED, ROOT, configuration
+from ci.reference.configuration import keys as documented_keys
+from impl.config.schema import Derived
 from tracegen.amberio.cluster.node_config import NodeSite, node_config
 from tracegen.amberio.scenarios.scenario import ClusterShape
 
@@ -35,6 +38,26 @@ def test_every_command_has_a_row_of_exit_codes_and_shows_it(app: typer.Typer, co
     assert {name: group.get_command(None, name).epilog for name in group.commands} == {
         name: str(row) for name, row in codes.items()
     }
+
+
+def test_the_schema_has_the_description_type_and_default_of_every_setting() -> None:
+    root = configuration.json_schema()
+    for name, setting, description, _ in documented_keys():
+        schema = root
+        for part in name.split("."):
+            schema = schema["properties"].get(part.removesuffix("[]")) or schema["additionalProperties"]
+            schema = schema["items"] if part.endswith("[]") else schema
+        assert schema["description"].startswith(description) and schema["type"], name
+        if derived := setting.marker(Derived):
+            assert derived.description in schema["description"], name
+        elif isinstance(setting.default, int | float | str) and setting.default != "":
+            assert schema["default"] == setting.default, name
+            jsonschema.validate(schema["default"], schema)
+
+
+@pytest.mark.parametrize("pattern", [*configuration.COMMON_NUMBERS, *configuration.RARE_SETTINGS])
+def test_each_pattern_that_selects_settings_for_the_page_matches_one(pattern: str) -> None:
+    assert any(fnmatchcase(key.name, pattern) for key in documented_keys())
 
 
 def test_the_schema_accepts_a_configuration_that_the_harness_runs() -> None:

@@ -47,7 +47,7 @@ from impl.storage.multidisk.discovery import FoundDisks, find_disks, with_disks_
 
 CONFIGURATION: Final = Check("configuration")
 ORIGINS_CONCURRENCY: Final = 4
-_FIX: Final = "correct it; docs/reference/configuration.md describes each setting"
+_FIX: Final = "correct it; docs/reference/configuration.md describes the settings"
 
 Checking = Awaitable[Sequence[Finding]]
 
