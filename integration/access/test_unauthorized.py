@@ -44,7 +44,7 @@ def with_query(target: str, more: dict[str, str]) -> str:
 
 
 def test_the_reference_lists_exactly_the_native_and_internal_routes() -> None:
-    page = (ROOT / "docs/reference/native-api.md").read_text(encoding="utf-8").replace("{path}`", f"{BUCKET}/{KEY}`")
+    page = (ROOT / "docs/reference/apis.md").read_text(encoding="utf-8").replace("{path}`", f"{BUCKET}/{KEY}`")
     listed = set(re.findall(r"`([A-Z]+) (/[^`?]+)", re.sub(r"\{\w+\}", "1", page)))
     assert listed == {each for each in served() if each[1].startswith(("/_/api/", "/_metrics", "/internal/"))}
 

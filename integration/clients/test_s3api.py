@@ -15,6 +15,7 @@ from integration.support import presets
 from integration.support.bucket_properties import BUCKET, LOGS, PROPERTIES, Property, node_with_targets
 from integration.support.clients import ROOT, keys_of, run, tool
 from integration.support.cluster import Nodes, running
+from integration.support.manual import sections
 
 pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
@@ -155,7 +156,9 @@ def test_the_examples_of_the_manual_work_as_they_are_written(tmp_path: Path) -> 
         (s3 := nodes.client()).create_bucket(Bucket="photos")
         path = f"{Path(tool('aws')).parent}:{os.environ['PATH']}"
         shell = keys_of(ENDPOINT=s3.meta.endpoint_url, HOME=str(tmp_path), PATH=path)
-        examples = {"operate/security": "AES256", "use/website": "hello", "use/select": '{"word":"hello"}'}
-        for page, shown in examples.items():
-            (code,) = re.findall(r"```sh\n(.*?)```", (ROOT / f"docs/{page}.md").read_text(encoding="utf-8"), re.DOTALL)
+        security = (ROOT / "docs/operate/security.md").read_text(encoding="utf-8")
+        buckets = sections("docs/use/buckets.md")
+        examples = {security: "AES256", buckets["websites"]: "hello", buckets["s3-select"]: '{"word":"hello"}'}
+        for text, shown in examples.items():
+            (code,) = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
             assert shown in run("bash", "-ec", code, env=shell)
