@@ -53,7 +53,7 @@ def test_the_example_configuration_is_initialised_and_served(tmp_path: Path) -> 
 
 def test_two_nodes_join_a_third_on_one_machine_as_the_tutorial_shows(tmp_path: Path) -> None:
     ports = free_ports(3)
-    text = (ROOT / "docs/tutorial/cluster.md").read_text().partition("## In containers")[0]
+    text = (ROOT / "docs/tutorial/server.md").read_text().partition("## Have TLC verify")[0]
     text = re.sub(r":1908(\d)", lambda found: f":{ports[int(found[1])]}", text)
     (tmp_path / "config.yaml").write_text(re.findall(r"```yaml\n(.*?)```", text, re.DOTALL)[0])
     first, *others = re.findall(r"^amberio (?:start|join) .*", text, re.MULTILINE)

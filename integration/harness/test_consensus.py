@@ -12,7 +12,8 @@ import pytest
 from integration.support.packages import ROOT, need
 
 TUTORIAL = (ROOT / "docs/tutorial/consensus.md").read_text(encoding="utf-8")
-MODEL, NEW_SPEC, FIRST_RUN, CORRECT, PLANTED = re.findall(r"^\.venv/bin/(.*)", TUTORIAL, re.MULTILINE)
+BEFORE_THE_SEARCH = TUTORIAL.partition("## 8. Search")[0]
+MODEL, NEW_SPEC, FIRST_RUN, CORRECT, PLANTED = re.findall(r"^\.venv/bin/(.*)", BEFORE_THE_SEARCH, re.MULTILINE)
 SOURCES = {"tla": "Consensus.tla", "rust": "node.rs", "toml": "manifest.toml", "python": "system.py"}
 
 

@@ -92,7 +92,7 @@ def test_the_session_of_the_readme_is_a_real_one(tmp_path: Path) -> None:
 def test_a_cluster_that_is_started_by_hand_logs_no_warning_and_is_verified(tmp_path: Path) -> None:
     """The blocks of this page share variables and background jobs, so one shell runs all of them."""
     need("curl")
-    page, ports = (ROOT / "docs/tutorial/verify-a-cluster.md").read_text(encoding="utf-8"), free_ports(4)
+    page, ports = (ROOT / "docs/tutorial/server.md").read_text(encoding="utf-8"), free_ports(4)
     page = re.sub(r"\b910([0-3])\b", lambda port: str(ports[int(port[1])]), page)
     script = "trap 'kill -KILL $(jobs -p) || true' EXIT\n" + "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))
     activated = os.environ | {"PATH": sysconfig.get_path("scripts") + os.pathsep + os.environ["PATH"]}
