@@ -1,5 +1,5 @@
 name: Amberio
-description: Gate a merge on a check of a spec, a run or a system, with JUnit and a job summary. See docs/verify/gating.md.
+description: Gate a merge on a check of a spec, a run or a system, with JUnit and a job summary. See docs/verify/search.md#gate-merges.
 
 inputs:
   command:

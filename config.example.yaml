@@ -1,5 +1,5 @@
 # One node that serves only this machine. Copy this file to config.yaml, and run `amberio server --config config.yaml`.
-# docs/tutorial/cluster.md adds nodes, and docs/reference/configuration.md describes the settings.
+# docs/tutorial/server.md adds nodes, and docs/reference/configuration.md describes the settings.
 
 registry:
   backend: embedded
@@ -18,7 +18,7 @@ initial_cluster:
 # Nodes on several machines need this section instead:
 # auth: {cluster_secret: "${AMBERIO_SECRET}"}
 
-# Objects can be neither read nor written until there are access keys (docs/operate/access.md):
+# Objects can be neither read nor written until there are access keys (docs/operate/security.md#accounts-and-keys):
 # s3: {credentials_file: keys.yaml}
 # To try the native API with curl instead, open it to all users of this machine:
 # native: {anonymous: true}

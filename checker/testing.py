@@ -8,7 +8,7 @@
     assert_history(recorder.history, "register")
 
 The assertions raise AssertionError with the explanation that the commands print. They fail both if the check finds an
-anomaly and if it cannot be completed. docs/verify/pytest.md describes this module and its pytest fixtures.
+anomaly and if it cannot be completed. docs/verify/search.md describes this module and its pytest fixtures.
 """
 
 import asyncio

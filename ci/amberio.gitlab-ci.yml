@@ -1,5 +1,5 @@
 # Gates a merge on a check of a spec, a run or a system.
-# A job extends .amberio and sets (see docs/verify/gating.md):
+# A job extends .amberio and sets (see docs/verify/search.md#gate-merges):
 #   AMBERIO_SOURCE       where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
 #   AMBERIO_COMMAND      `checker verify|model|audit ...` or `tracegen run|search|app ...`
 #   AMBERIO_PACKAGES     optional: further Python packages, separated by spaces

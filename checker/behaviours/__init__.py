@@ -4,7 +4,7 @@
 
 `simulation.py` runs TLC on a module from `labelling.py`, which names the action of each step. `driving.py` calls the
 code and compares the states, and `itf.py` exports behaviours for other languages. In a test, use
-`checker.testing.assert_follows`. docs/verify/behaviours.md is the guide.
+`checker.testing.assert_follows`. docs/verify/specs.md#drive-your-code-from-a-spec is the guide.
 """
 
 from checker.behaviours.behaviour import Behaviours, SpecStep

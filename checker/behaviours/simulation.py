@@ -49,7 +49,7 @@ def simulate(
         libraries: Further folders and jars to search for modules.
         tlc_jar: The TLC to use instead of the one that the commands would choose.
         printed_actions: The names of all actions, only for a module that labels and prints its own steps. Such a
-            module runs as it is. docs/verify/behaviours.md has the format.
+            module runs as it is. docs/verify/specs.md#drive-your-code-from-a-spec has the format.
 
     Raises:
         CannotCheck: A file is missing or invalid, TLC fails or exceeds `timeout_s`, the spec violates one of its

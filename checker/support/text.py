@@ -2,7 +2,7 @@
 
 A file is UTF-8, unless it begins with the byte-order mark of UTF-16. Any other bytes are an error, and so is NUL. A
 file whose name ends in `.gz`, `.bz2` or `.xz` is decompressed first. Every function raises CannotCheck, with the name
-of the file and the cause, if the file cannot be read or exceeds a limit. docs/reference/text-files.md has the limits.
+of the file and the cause, if the file cannot be read or exceeds a limit. docs/reference/limits.md has the limits.
 """
 
 import bz2

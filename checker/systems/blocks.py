@@ -1,4 +1,4 @@
-"""Checks what clients saw of a block device, block by block. docs/verify/block-devices.md explains the promises.
+"""Checks what clients saw of a block device, block by block. docs/verify/stores.md explains the promises.
 
 Each write stores its own number, so a read identifies the writes that it saw. A read is wrong if, for one of those,
 there is evidence that the block had other content after that write had ended and before the read began. Each promise

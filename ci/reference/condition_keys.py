@@ -11,8 +11,8 @@ _PAGE: Final = """\
 
 <!-- written by `make reference` -->
 
-This page lists the keys that you can test in the `Condition` of a bucket policy or an [IAM policy](../operate/iam.md).
-The keys are the same through every API.
+This page lists the keys that you can test in the `Condition` of a bucket policy or an
+[IAM policy](../operate/security.md#users-and-roles). The keys are the same through every API.
 
 A key has a value only for the actions in its row, and only if the operation uses the parameter from which the value
 comes. For example, adding `?prefix` to a GetObject request does not set `s3:prefix`.

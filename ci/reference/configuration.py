@@ -21,7 +21,7 @@ _INTRODUCTION: Final = """\
 <!-- written by `make reference` -->
 
 This page describes the settings that an operator sets. For a first configuration, see
-[Run three nodes](../tutorial/cluster.md).
+[Run three nodes](../tutorial/server.md).
 
 **A setting that an operator rarely needs, such as a timeout or a batch size, is only named here.** The
 [JSON schema](configuration.schema.json) has the description, type, range and default of every setting. It also has the
@@ -31,8 +31,8 @@ keys of `advanced`, and the alternative names of some keys.
 - A file that contains a secret must be private (`chmod 600`).
 - `${NAME}` in a string is replaced by the environment variable `NAME`.
 - Times are in seconds, and sizes in bytes. Relative paths begin at the file's own directory.
-- `SIGHUP` reloads the file. [Restarts](../operate/restarts.md) says which changes then take effect.
-- A setting that is marked *agreed* must be [the same on all nodes](../tutorial/cluster.md#agreed-settings).
+- `SIGHUP` reloads the file. [Restarts](../operate/deploy.md#restart-a-node) says which changes then take effect.
+- A setting that is marked *agreed* must be [the same on all nodes](../tutorial/server.md#agreed-settings).
 
 For completion and checks in your editor, begin the file with
 `# yaml-language-server: $schema=docs/reference/configuration.schema.json`. Required keys, and rules that involve

@@ -31,7 +31,7 @@ An error does not always mean that a write had no effect. Where there is doubt, 
 
 - `failed` means that nothing was written.
 - `unknown` means that the write may have taken effect, or still may. See
-  [how to retry safely](native-api.md#after-an-unknown-outcome).
+  [how to retry safely](apis.md#after-an-unknown-outcome).
 """
 _S3: Final = """
 ## S3

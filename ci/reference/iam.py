@@ -15,7 +15,8 @@ _BEGIN: Final = """\
 <!-- written by `make reference` -->
 
 This page lists every action of AWS's IAM and STS APIs that boto3 knows, and says whether Amberio supports it.
-[Users, roles and tenants](../operate/iam.md) explains how to use these APIs, and how they differ from AWS.
+[Users, roles and tenants](../operate/security.md#users-and-roles) explains how to use these APIs, and how they differ
+from AWS.
 
 An unsupported action returns `InvalidAction`, and an unsupported parameter returns `ValidationError`. Amberio has no
 passwords, MFA devices, SAML providers, certificates, instance profiles, service-linked roles or organisations. It does

@@ -30,11 +30,11 @@ _BEGIN: Final = """\
 <!-- written by `make reference` -->
 
 This page lists every metric, for operators who write queries, dashboards or alerts.
-[Monitoring](../operate/monitoring.md) explains the setup, and the [glossary](glossary.md) defines terms such as head,
-part, register and slot.
+[Monitoring](../operate/admin.md#metrics-and-alerts) explains the setup, and the [glossary](glossary.md) defines terms
+such as head, part, register and slot.
 
 Each node serves its own metrics at `/_metrics`, in the text format of Prometheus. Reading them needs a
-[root key](../operate/access.md). On a trusted network, you can open them to everybody with
+[root key](../operate/security.md#accounts-and-keys). On a trusted network, you can open them to everybody with
 `monitoring: {anonymous: [healthz, metrics]}`.
 
 Counters begin at 0 when the process starts. A metric without a unit is a count, unless its row says otherwise.

@@ -14,8 +14,9 @@ _BEGIN: Final = """\
 <!-- written by `make reference` -->
 
 This page lists the S3 operations that Amberio supports, with all their inputs. Use it to check whether a program will
-work. An operation that is not listed returns `NotImplemented` (501). See also [encryption](../operate/encryption.md),
-[websites](../use/website.md), [queries](../use/select.md), and [smaller differences from Amazon S3](s3-notes.md).
+work. An operation that is not listed returns `NotImplemented` (501). See also
+[encryption](../operate/security.md#encrypt-objects), [websites](../use/buckets.md#websites),
+[queries](../use/buckets.md#s3-select), and [smaller differences from Amazon S3](apis.md#differences-from-amazon-s3).
 
 ## How to read the table
 
@@ -28,8 +29,9 @@ The server never silently ignores an input that matters. Each input is in one of
 `?name` is a query parameter, `Object/Key` is an element of an XML body, and `body` is any other body. All other names
 are headers. A number in brackets refers to the [note](#notes) that gives the reason.
 
-The permission is the action that a [policy](../operate/access.md) must allow. A request that names a version needs the
-corresponding action for versions, such as `s3:GetObjectVersion`. A copy also needs `s3:GetObject` on its source.
+The permission is the action that a [policy](../operate/security.md#accounts-and-keys) must allow. A request that names
+a version needs the corresponding action for versions, such as `s3:GetObjectVersion`. A copy also needs `s3:GetObject`
+on its source.
 
 Every operation honours {everywhere}.
 

@@ -1,4 +1,4 @@
-"""Garage with three nodes and three replicas, for `tracegen s3 --break garage`. See docs/verify/s3-conformance.md."""
+"""Garage with three nodes and three replicas, for `tracegen s3 --break garage`. See docs/verify/stores.md."""
 
 import subprocess
 import time

@@ -1,4 +1,4 @@
-"""SeaweedFS with three nodes, for `tracegen s3 --break seaweedfs`. See docs/verify/s3-conformance.md.
+"""SeaweedFS with three nodes, for `tracegen s3 --break seaweedfs`. See docs/verify/stores.md#test-an-s3-store.
 
 Each node is a master, a volume server, a filer and an S3 gateway. Each volume has two replicas.
 """

@@ -81,14 +81,14 @@ class Unauthorised(AmberioError):
     """The request lacks a valid proof that its sender has the cluster's secret."""
 
     code, status = "AccessDenied", 403
-    remedy = "Answer the challenge ([nodes](../operate/nodes.md)), with the right `auth.cluster_secret`."
+    remedy = "Answer the challenge ([nodes](../operate/security.md)), with the right `auth.cluster_secret`."
 
 
 class Locked(AmberioError):
     """The object version is protected by a retention period or a legal hold. Nothing was changed."""
 
     code, status = "ObjectLocked", 403
-    remedy = "Wait until the retention ends, or have the legal hold lifted ([object lock](../use/object-lock.md))."
+    remedy = "Wait until the retention ends, or have the legal hold lifted ([object lock](../use/buckets.md))."
 
 
 class NeverWritten(AmberioError):
@@ -165,14 +165,14 @@ class DocumentTooLarge(TooLarge):
     """The request's body, the data that it reads, or its response needs more memory than one request may use."""
 
     code, status = "DocumentTooLarge", 413
-    remedy = "Send or ask for less, or raise `limits.documents_bytes_max` ([limits](overload.md))."
+    remedy = "Send or ask for less, or raise `limits.documents_bytes_max` ([limits](limits.md))."
 
 
 class JobLimitExceeded(InvalidArgument):
     """A query or a table operation exceeded the memory limit or the time limit of its worker process."""
 
     code, status = "JobLimitExceeded", 400
-    remedy = "Ask for less, or raise `limits.worker_bytes_max` or `limits.worker_s` ([limits](overload.md))."
+    remedy = "Ask for less, or raise `limits.worker_bytes_max` or `limits.worker_s` ([limits](limits.md))."
 
 
 class QuotaExceeded(AmberioError):
@@ -221,7 +221,7 @@ class Overloaded(AmberioError):
     """The node has reached a limit on requests, memory or queued work. The request had no effect."""
 
     code, status, outcome, retry_after_s = "SlowDown", 503, "failed", 1
-    remedy = "Wait as long as `Retry-After` says, then try again ([limits](overload.md))."
+    remedy = "Wait as long as `Retry-After` says, then try again ([limits](limits.md))."
 
 
 class RateLimited(Overloaded):
@@ -334,28 +334,28 @@ class DiskFailed(AmberioError):
     """The disk on which this node stores the requested data has failed. The request had no effect."""
 
     code, status, outcome, retry_after_s = "DiskFailed", 503, "failed", 1
-    remedy = "Use another node, and replace the disk ([disks](../operate/disks.md#replace-a-disk))."
+    remedy = "Use another node, and replace the disk ([disks](../operate/nodes-and-disks.md#replace-a-disk))."
 
 
 class ChecksumMismatch(AmberioError):
     """Part of the object is corrupt, and no replica has an intact copy. Corrupt data is never served."""
 
     code, status = "DataCorrupted", 500
-    remedy = "Restore the object from your own copy, or from a backup ([backup](../operate/backup.md))."
+    remedy = "Restore the object from your own copy, or from a backup ([backup](../operate/recovery.md#back-up))."
 
 
 class KeyUnavailable(AmberioError):
     """The node lacks a master key that the cluster uses, or cannot reach the key service; nothing was written."""
 
     code, status, outcome, retry_after_s = "KeyUnavailable", 503, "failed", 1
-    remedy = "Use another node, and check this node's master keys ([encryption](../operate/encryption.md))."
+    remedy = "Use another node, and check this node's master keys ([encryption](../operate/security.md))."
 
 
 class NoSuchMasterKey(AmberioError):
     """The requested master key does not exist or is unusable, both in the configuration and in Vault."""
 
     code, status = "NoSuchMasterKey", 400
-    remedy = "Name another key, or have an operator add it ([encryption](../operate/encryption.md))."
+    remedy = "Name another key, or have an operator add it ([encryption](../operate/security.md#encrypt-objects))."
 
 
 class BadSeal(ChecksumMismatch):
@@ -367,7 +367,7 @@ class BadEnvelope(BadSeal):
 
     code, status = "BadEnvelope", 502
     remedy = (
-        "Read the object under [its original name](../operate/encryption.md#encrypted-objects-at-an-origin), or write "
+        "Read the object under [its original name](../operate/security.md#encrypted-objects-at-an-origin), or write "
         "it again. If it is not encrypted, remove its metadata `amberio-encrypted` at the origin."
     )
 
@@ -376,21 +376,21 @@ class MembershipConflict(AmberioError):
     """The cluster's current state does not allow this change of membership. Nothing was changed."""
 
     code, status = "MembershipConflict", 409
-    remedy = "Do what the message says ([membership](../operate/membership.md))."
+    remedy = "Do what the message says ([membership](../operate/nodes-and-disks.md))."
 
 
 class DiskConflict(AmberioError):
     """The current state of the node's disks does not allow this disk operation. Nothing was changed."""
 
     code, status = "DiskConflict", 409
-    remedy = "Do what the message says ([disks](../operate/disks.md))."
+    remedy = "Do what the message says ([disks](../operate/nodes-and-disks.md#add-or-drain-a-disk))."
 
 
 class UpgradeIncomplete(AmberioError):
     """The upgrade cannot be finalized, because a node is down or still runs an earlier release."""
 
     code, status = "UpgradeIncomplete", 409
-    remedy = "Start the nodes that the message names with the new release ([upgrades](../operate/upgrades.md))."
+    remedy = "Start the nodes that the message names with the new release ([upgrades](../operate/deploy.md#upgrade))."
 
 
 class PeerError(AmberioError):
@@ -400,7 +400,7 @@ class PeerError(AmberioError):
     """
 
     code, status = "PeerUnavailable", 503
-    remedy = "Check that the node runs, and can be reached ([nodes](../operate/nodes.md))."
+    remedy = "Check that the node runs, and can be reached ([nodes](../operate/security.md#connections-between-nodes))."
 
 
 class TargetUnavailable(AmberioError):
@@ -573,7 +573,7 @@ class ObjectArchived(OriginDenied):
     """The origin has moved the object to an archival storage class, from which it cannot be read."""
 
     code, status = "ObjectArchived", 403
-    remedy = "Send RestoreObject first ([archived objects](../operate/providers.md#archived-objects))."
+    remedy = "Send RestoreObject first ([archived objects](../operate/origins.md#archived-objects))."
 
 
 class Fenced(OriginRefused):
@@ -598,7 +598,7 @@ class NewerFormat(ObjectRefused):
     """The data was written by a later release, in a format that this release cannot read. Nothing was changed."""
 
     code, status = "NewerFormat", 502
-    remedy = "[Upgrade](../operate/upgrades.md) to the release that wrote the data, or to a later one."
+    remedy = "[Upgrade](../operate/deploy.md#upgrade) to the release that wrote the data, or to a later one."
 
 
 class OriginReadOnly(AmberioError):

@@ -243,7 +243,7 @@ LINK_SENT_BYTES: Final = Counter("amberio_link_sent_bytes", "Bytes sent to other
 LINK_RECEIVED_BYTES: Final = Counter("amberio_link_received_bytes", "Bytes received from other nodes.")
 LINK_REFUSALS: Final = Counter(
     "amberio_link_refusals",
-    "Links to other nodes that either side refused, or that were cut. See docs/operate/nodes.md.",
+    "Links to other nodes that either side refused, or that were cut. See docs/operate/security.md.",
     ("reason",),
 )
 

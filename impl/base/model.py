@@ -768,7 +768,7 @@ class PathError(ValueError):
 def normalise_path(raw: str) -> str:
     """Return the canonical form of a path in the native API: Unicode NFC, without leading or repeated slashes.
 
-    For example, `/photos//cat.jpg` becomes `photos/cat.jpg` (docs/reference/native-api.md).
+    For example, `/photos//cat.jpg` becomes `photos/cat.jpg` (docs/reference/apis.md).
 
     Raises:
         PathError: The path is empty or too long, has a `.` or `..` segment or a control character, or cannot be encoded

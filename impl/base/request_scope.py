@@ -1,4 +1,4 @@
-"""The memory that one request holds for documents, under the node's budget (docs/reference/overload.md).
+"""The memory that one request holds for documents, under the node's budget (docs/reference/limits.md).
 
 A document is whatever is held whole rather than streamed: a body in JSON or XML, its decoded form, a stored file or
 record, a response. The listener opens a scope for each request. Code that is about to hold a document whose size a

@@ -37,16 +37,14 @@ class S3Error(AmberioError):
 
 class AccessControlListNotSupported(S3Error, status=400):
     message = "The bucket does not allow ACLs"
-    remedy = "Use a bucket policy ([access](../operate/access.md))."
+    remedy = "Use a bucket policy ([access](../operate/security.md#accounts-and-keys))."
 
 
 class AccessDenied(S3Error, status=403):
     """The permissions of the access key, the bucket's policy or the object's ACL do not allow this request."""
 
     message = "Access Denied"
-    remedy = (
-        "Give the reference in the answer to the owner, who can [look up why](../operate/iam.md#why-was-this-denied)."
-    )
+    remedy = "Give the reference in the answer to the owner, who can [look up why](../operate/security.md)."
 
 
 class AuthorizationHeaderMalformed(S3Error, status=400):
@@ -131,7 +129,7 @@ class IncorrectNumberOfFilesInPostRequest(S3Error, status=400):
 
 class InvalidAccessKeyId(S3Error, status=403):
     message = "The access key ID that you provided does not exist in our records."
-    remedy = "Check that the key is in `s3.credentials_file`, or active in [IAM](../operate/iam.md)."
+    remedy = "Check that the key is in `s3.credentials_file`, or active in [IAM](../operate/security.md)."
 
 
 class InvalidArgument(S3Error, status=400):
@@ -178,7 +176,7 @@ class InvalidEncryptionAlgorithm(S3Error, status=400, code="InvalidEncryptionAlg
 
 class InvalidObjectState(S3Error, status=403):
     message = "Restore is not allowed for the object's current storage class"
-    remedy = "Just read the object: no [lifecycle](../use/lifecycle.md) rule has moved it."
+    remedy = "Just read the object: no [lifecycle](../use/buckets.md#lifecycle-rules) rule has moved it."
 
 
 class InvalidPart(S3Error, status=400):
@@ -206,7 +204,7 @@ class InvalidPolicyDocument(S3Error, status=400):
 
 class InvalidQuery(S3Error, status=400):
     message = "The SQL expression is not valid, does not fit the object, or exceeds a limit."
-    remedy = "Correct what the message names ([queries](../use/select.md))."
+    remedy = "Correct what the message names ([queries](../use/buckets.md#s3-select))."
 
 
 class InvalidRange(S3Error, status=416):
@@ -376,7 +374,7 @@ class NoSuchVersion(S3Error, status=404):
 
 class NoSuchWebsiteConfiguration(S3Error, status=404):
     message = "The specified bucket does not have a website configuration"
-    remedy = "Give the bucket a [website configuration](../use/website.md)."
+    remedy = "Give the bucket a [website configuration](../use/buckets.md#websites)."
 
 
 class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
@@ -388,7 +386,7 @@ class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
 
 class ObjectLockConfigurationNotFound(S3Error, status=404, code="ObjectLockConfigurationNotFoundError"):
     message = "Object Lock configuration does not exist for this bucket"
-    remedy = "Enable [object lock](../use/object-lock.md) if you need it."
+    remedy = "Enable [object lock](../use/buckets.md#object-lock) if you need it."
 
 
 class OperationAborted(S3Error, status=409):

@@ -1,7 +1,7 @@
 """The one way in which the server and its commands turn a user's file into text, and parse JSON that a user wrote.
 
 A file is UTF-8, unless it begins with the byte-order mark of UTF-16. Any other bytes are an error, and so is NUL. No
-message quotes a file, which may hold secrets. docs/reference/text-files.md states the limits.
+message quotes a file, which may hold secrets. docs/reference/limits.md#text-files states the limits.
 """
 
 import json

@@ -1,7 +1,7 @@
 """The limits on the texts of a request, and the only calls of the library functions that take quadratic time. Pure.
 
 Each decoder of request bodies checks what arrives, so that no handler sees a text of unlimited size. Stored values are
-not checked when they are read back. docs/reference/overload.md states the limits.
+not checked when they are read back. docs/reference/limits.md states the limits.
 """
 
 import unicodedata

@@ -1,4 +1,4 @@
-"""`amberio encryption`: the master keys of a cluster (docs/operate/encryption.md)."""
+"""`amberio encryption`: the master keys of a cluster (docs/operate/security.md#encrypt-objects)."""
 
 import time
 from typing import Annotated, Any, Final

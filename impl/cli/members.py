@@ -1,4 +1,4 @@
-"""`amberio members`: adding and removing nodes, and moving slots (docs/operate/membership.md)."""
+"""`amberio members`: adding and removing nodes, and moving slots (docs/operate/nodes-and-disks.md)."""
 
 import math
 from typing import Annotated

@@ -57,7 +57,7 @@ class DiskGenerations:
             "disk_generation",
             f"generation {disk_generation} is an earlier disk of {node}, which has generation {known}: "
             f"its messages are ignored; if "
-            f"{node} has lost no disk, restart {node}, and it recovers from the other nodes (docs/operate/nodes.md)",
+            f"{node} has lost no disk, restart {node}, and it recovers from the other nodes (docs/operate/security.md)",
         )
 
     def must_record(self, node: str, disk_generation: int) -> bool:

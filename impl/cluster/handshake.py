@@ -42,10 +42,10 @@ DISK_GENERATION_MAX: Final = 2**32
 
 Above 2**43, incarnations would run out of numbers (impl/storage/records.py).
 """
-_SAME_RELEASE: Final = "run the same release on both (docs/operate/upgrades.md)"
+_SAME_RELEASE: Final = "run the same release on both (docs/operate/deploy.md#upgrade)"
 _NEEDS_A_STOP: Final = (
     "these releases cannot serve together, so the upgrade needs a stop: stop all nodes, and start them all with the "
-    "newer release (docs/operate/upgrades.md)"
+    "newer release (docs/operate/deploy.md#upgrade)"
 )
 
 Reason = Literal[

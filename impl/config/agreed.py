@@ -1,4 +1,4 @@
-"""The settings that safety requires to be equal on all nodes (docs/tutorial/cluster.md#agreed-settings). Pure.
+"""The settings that safety requires to be equal on all nodes (docs/tutorial/server.md#agreed-settings). Pure.
 
 Nodes that differ in one refuse each other's links (impl/cluster/handshake.py), and a node serves with new values only
 once the cluster has them (impl/node/startup/settings_record.py).

@@ -29,7 +29,7 @@ class TargetSettings(Section, frozen=True):
     """
 
     name: Annotated[str, Match("[A-Za-z0-9_.-]{1,64}", "use up to 64 letters, digits, '.', '-' or '_'")]
-    """The name by which bucket rules refer to the target (docs/use/notifications.md, docs/use/replication.md)."""
+    """The name by which bucket rules refer to the target (docs/use/buckets.md, docs/use/buckets.md)."""
     kind: Literal["webhook", "file", "s3"] = "webhook"
     """The type of the target. `webhook` and `file` receive event notifications; `s3` receives replicated objects."""
     accounts: tuple[str, ...] = ()
@@ -74,14 +74,14 @@ class RuleSettings(Section, frozen=True):
     """The schedules and targets of bucket rules: lifecycle, access logging, notifications and replication."""
 
     lifecycle_every_s: Seconds = 3600.0
-    """The interval between passes of the job that applies lifecycle rules (docs/use/lifecycle.md)."""
+    """The interval between passes of the job that applies lifecycle rules (docs/use/buckets.md#lifecycle-rules)."""
     lifecycle_day_s: Annotated[float, Range(0.001, above=True), Agreed(float)] = 86_400.0
     """The length of a day in lifecycle rules.
 
     Shorten it only in tests, because a node that considers an object expired deletes it for the whole cluster.
     """
     access_logs_every_s: Seconds = 60.0
-    """The time for which a node buffers access log records before it writes them (docs/use/access-logs.md)."""
+    """The time for which a node buffers access log records before it writes them (docs/use/buckets.md#access-logs)."""
     deliver_every_s: Seconds = 1.0
     """The interval between scans for notifications and replicated changes that have not been delivered yet."""
     backlog_max: Annotated[int, Range(1, 2**20)] = 100_000
@@ -108,7 +108,7 @@ class S3Settings(Section, frozen=True):
     enabled: bool = True
     """Whether the node serves the S3 API."""
     credentials_file: Path | None = None
-    """The file that lists the access keys (docs/operate/access.md).
+    """The file that lists the access keys (docs/operate/security.md#accounts-and-keys).
 
     Without this file, all requests are denied unless `anonymous` is true.
     """
@@ -131,7 +131,7 @@ class S3Settings(Section, frozen=True):
     part_bytes_min: Annotated[int, Range(1, PART_BYTES_MIN)] = PART_BYTES_MIN
     """The minimum size of every part of a multipart upload except the last."""
     website_domains: Annotated[tuple[str, ...], _HOST_NAME] = ()
-    """The domains under which buckets are served as static websites, at `BUCKET.DOMAIN` (docs/use/website.md)."""
+    """The domains under which buckets are served as static websites, at `BUCKET.DOMAIN` (docs/use/buckets.md)."""
     customer_keys_without_tls: bool = False
     """Whether to accept customer-provided encryption keys (SSE-C) over plain HTTP.
 
@@ -209,7 +209,7 @@ class AccessSettings(Section, frozen=True):
     trusted_proxies: Annotated[tuple[str, ...], Match(_is_network, "use addresses or networks, as in 10.0.0.0/24")] = ()
     """The addresses or networks of proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted."""
     oidc_issuers: Annotated[tuple[str, ...], Match(is_secure, "use https:// URLs; http:// only on this machine")] = ()
-    """The URLs that accounts may register as OpenID Connect providers (docs/operate/iam.md#sessions)."""
+    """The URLs that accounts may register as OpenID Connect providers (docs/operate/security.md)."""
     anonymous_from_network: bool = False
     """Whether an API with `anonymous` may listen on an address other than loopback.
 

@@ -20,7 +20,7 @@ WILDCARDS: Final = ("0.0.0.0", "::")
 
 
 class DiskSettings(Section, frozen=True):
-    """The settings of one data disk of a node (docs/operate/disks.md)."""
+    """The settings of one data disk of a node (docs/operate/nodes-and-disks.md#add-or-drain-a-disk)."""
 
     path: Path
     """The directory in which the node stores this disk's data.
@@ -69,7 +69,7 @@ class NodeSettings(Section, frozen=True):
     Before you edit `disks` later, set this to its original value.
     """
     is_added: Annotated[bool, Key("added")] = False
-    """Whether the node was added after the cluster had been initialised (docs/operate/membership.md)."""
+    """Whether the node was added after the cluster had been initialised (docs/operate/nodes-and-disks.md)."""
 
     @property
     def peer_addr(self) -> Address:
@@ -165,7 +165,7 @@ FormerSecret = Annotated[str, Match(".{8,}", _TOO_SHORT)]
 class AuthSettings(Section, frozen=True):
     """The shared secret with which nodes authenticate to each other.
 
-    Without this section, the secret is read from [`cluster.secret`](../operate/nodes.md#the-secret-of-a-trial).
+    Without this section, the secret is read from [`cluster.secret`](../operate/security.md#connections-between-nodes).
     """
 
     cluster_secret: ClusterSecret
@@ -176,7 +176,7 @@ class AuthSettings(Section, frozen=True):
     other_secret: FormerSecret | None = None
     """A second cluster secret that this node also accepts from other nodes.
 
-    Set it only while you [change the secret](../operate/nodes.md#change-the-secret).
+    Set it only while you [change the secret](../operate/security.md#change-the-secret).
     """
 
     @property

@@ -75,7 +75,7 @@ class Limits(HttpLimits, frozen=True):
     """Whether the node caches the metadata of buckets, identities and uploads under short leases.
 
     With `false`, requests need more round trips to other nodes, but nothing depends on the rate of this node's clock
-    (docs/internals/decisions.md).
+    (docs/internals/architecture.md#design-decisions).
     """
     cache_bytes: Positive = 64 * MIB
     """The memory for caching the metadata and small bodies that are stored on this node's disks.
@@ -94,7 +94,7 @@ class Limits(HttpLimits, frozen=True):
     documents_wait_s: Seconds = 20.0
     """The maximum time for which a request waits for memory under `documents_bytes_max`."""
     http_workers: Annotated[int, Range(1, 64)] = 1
-    """The number of processes that serve a node's S3 clients (docs/operate/workers.md).
+    """The number of processes that serve a node's S3 clients (docs/operate/deploy.md#use-more-cores).
 
     With 1, the node's own process serves them. The option `--workers` overrides this setting.
     """

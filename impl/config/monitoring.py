@@ -23,7 +23,7 @@ class MonitoringSettings(Section, frozen=True):
 
 
 class OpenTelemetrySettings(Section, frozen=True):
-    """The export of a span for each request to an OpenTelemetry collector (docs/operate/monitoring.md#spans)."""
+    """The export of a span for each request to an OpenTelemetry collector (docs/operate/admin.md#follow-a-request)."""
 
     endpoint: Annotated[str, _COLLECTOR, Confidential()] = ""
     """The URL of the OTLP/HTTP collector that receives spans. If it is not set, no spans are recorded."""
@@ -64,7 +64,7 @@ class TraceSettings(Section, frozen=True):
     directory: Path | None = None
     """The directory into which traces are written. It is required if `enabled` is true."""
     verify_every_s: Annotated[float, Range(0, 1800)] = 0.0
-    """The interval at which the cluster verifies its own traces and then deletes them (docs/verify/continuous.md).
+    """The interval at which the cluster verifies its own traces and then deletes them (docs/operate/admin.md).
 
     With 0, the cluster does neither.
     """

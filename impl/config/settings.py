@@ -126,7 +126,7 @@ class Settings(Section, frozen=True):
     replication: Annotated[Replication, Key("initial_cluster.replication"), Derived("by the number of nodes")]
     auth: AuthSettings
     initial_cluster_version: Annotated[int, Range(1, NEWEST)] = NEWEST
-    """The [cluster version](../operate/upgrades.md) with which a new cluster begins. An existing one keeps its own.
+    """The [cluster version](../operate/deploy.md) with which a new cluster begins. An existing one keeps its own.
 
     A version that this release no longer supports, as in a saved configuration, stands for the oldest that it does.
     """
@@ -225,8 +225,8 @@ class Settings(Section, frozen=True):
             if (address := getattr(node, key)) and address.host and not is_loopback(address.host):
                 raise ConfigError(
                     f"{key} of {node.node_id} is {address}, where `anonymous` would let other machines read and delete "
-                    "everything; remove `anonymous` and use credentials (docs/operate/access.md), listen on 127.0.0.1, "
-                    "or set access.anonymous_from_network if you trust the whole network"
+                    "everything; remove `anonymous` and use credentials (docs/operate/security.md), listen on "
+                    "127.0.0.1, or set access.anonymous_from_network if you trust the whole network"
                 )
 
     def validated(self, source: Source) -> Self:

@@ -25,7 +25,7 @@ CodingLibrary = Literal["isa_l_cauchy", "isa_l_vandermonde", "liberasurecode", "
 
 
 class StorageSettings(Section, frozen=True):
-    """The storage engine of a node (docs/internals/engines.md), and the default location of its data."""
+    """The storage engine of a node (docs/internals/storage.md), and the default location of its data."""
 
     engine: Annotated[EngineName, Key(alias="/storage_backend")] = "sqlite"
     """The engine that stores metadata and small bodies.
@@ -108,7 +108,7 @@ class CodeRule(_CodeChoice, frozen=True):
 
 
 class BodySettings(_CodeChoice, frozen=True):
-    """Erasure coding of bodies above 64 KiB (docs/operate/erasure-coding.md)."""
+    """Erasure coding of bodies above 64 KiB (docs/operate/nodes-and-disks.md#erasure-coding)."""
 
     overrides: Annotated[tuple[CodeRule, ...], Key("rules")] = ()
     repair_bytes_per_s: Positive = 64 * MIB
@@ -194,7 +194,7 @@ class VaultSettings(Section, frozen=True):
 
 
 class EncryptionSettings(Section, frozen=True):
-    """The master keys that protect encrypted objects and stored secrets (docs/operate/encryption.md)."""
+    """The master keys that protect encrypted objects and stored secrets (docs/operate/security.md#encrypt-objects)."""
 
     keys: tuple[KeySettings, ...] = ()
     vault: VaultSettings | None = None

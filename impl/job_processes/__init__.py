@@ -1,6 +1,6 @@
 """Worker processes for jobs whose size a client chooses: queries, table commits, scan plans.
 
-See docs/reference/overload.md.
+See docs/reference/limits.md.
 
 pool.py     the node's side: shares the workers among accounts, and enforces deadlines and cancellation
 child.py    the worker's side: runs one job at a time under a memory limit

@@ -33,7 +33,7 @@ VERSIONS: Final[Mapping[int, Formats]] = {
 }
 """The formats of each cluster version that this release supports.
 
-An entry never changes once it is released (docs/reference/stability.md).
+An entry never changes once it is released (docs/status.md#what-stays-stable).
 """
 OLDEST: Final = min(VERSIONS)
 NEWEST: Final = max(VERSIONS)

@@ -323,7 +323,7 @@ def _compare(file: Path, settings: Settings, options: QuickstartOptions) -> None
         ("trace", options.trace, settings.trace.enabled),
     ):
         if given is not None and given != there:
-            other = "edit the file (docs/verify/continuous.md)" if option == "trace" else "use another directory"
+            other = "edit the file (docs/operate/admin.md)" if option == "trace" else "use another directory"
             raise ConfigError(f"--{option} is {given}, but {file} says {there}; omit the option, or {other}")
 
 

@@ -1,4 +1,4 @@
-"""The interface of a storage engine, which stores the registers of one disk (docs/internals/engines.md).
+"""The interface of a storage engine, which stores the registers of one disk (docs/internals/storage.md).
 
 An engine contains no protocol rules. Group commit, the cache, the numbering of events, floors, disk generations and
 watermarks are implemented once, above this interface. The store passes each transaction to the engine as a `Batch` of

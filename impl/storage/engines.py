@@ -1,4 +1,4 @@
-"""The registry of storage engines that the setting `storage.engine` can select (docs/internals/engines.md).
+"""The registry of storage engines that the setting `storage.engine` can select (docs/internals/storage.md).
 
 To add an engine, add an entry to `ENGINES`. Add its name to `impl/config/storage.py`, and in `tracegen/amberio` to
 `scenarios/scenario.py` and `targets/subsystems/store/machine.py`. The simulator can run the engine if it reaches its
@@ -113,7 +113,7 @@ def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
         if other != name and kind.is_durable and _exists(directory / kind.place, opening.disk):
             raise ConfigError(
                 f"{directory}: holds data of the engine {other}, but storage.engine is {name}; set it back, or empty "
-                "the directory, and the node recovers from the other nodes (docs/internals/engines.md)"
+                "the directory, and the node recovers from the other nodes (docs/internals/storage.md)"
             )
     return ENGINES[name].open(directory / ENGINES[name].place, opening)
 

@@ -1,4 +1,4 @@
-"""The engine `files`, which stores each record as a plain file named by its key (docs/internals/engines.md).
+"""The engine `files`, which stores each record as a plain file named by its key (docs/internals/storage.md).
 
     files/records/<key>.rec    a record, as of the last checkpoint (keyvalue/records.py)
     files/journal/<number>     the changes of one commit since the last checkpoint

@@ -1,4 +1,4 @@
-"""The engine `memory`, which keeps registers and bodies only in memory, within a budget (docs/internals/engines.md).
+"""The engine `memory`, which keeps registers and bodies only in memory, within a budget (docs/internals/storage.md).
 
 Each start finds an empty store, so the node behaves as if it had lost its disk (impl/node/startup/bootstrap.py), and
 does not vote until it has caught up. The data directory holds only the number of the last start, so that no two starts

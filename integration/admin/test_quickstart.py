@@ -59,7 +59,7 @@ def test_what_is_printed_works_when_pasted_and_the_next_start_keeps_keys_and_dat
 
 @pytest.mark.gate
 def test_its_configuration_is_an_ordinary_one(tmp_path: Path) -> None:
-    """docs/tutorial/quickstart.md says how to run the nodes as a service."""
+    """docs/tutorial/server.md#one-node says how to run the nodes as a service."""
     data = tmp_path / "data"
     with quickstart(data, "--port", str(free_ports(1)[0])) as first:
         first.wait_until_printed("curl")

@@ -43,7 +43,7 @@ BUDGETS_MIB = {
     "documents_bytes_max": 64,
 }
 NODE_MIB = 300 + sum(BUDGETS_MIB.values()) + CROWD // 2
-"""The memory limit of a node, by the formula in docs/reference/overload.md, without its workers."""
+"""The memory limit of a node, by the formula in docs/reference/limits.md, without its workers."""
 NAMESPACE = f"/iceberg/v1/{BUCKET}/namespaces/x"
 TABLE = f"{NAMESPACE}/tables/x"
 OBJECT_UPLOADS = {("PUT", f"/{BUCKET}/{KEY}"), ("PUT", blob(f"{BUCKET}/{KEY}"))}

@@ -1,4 +1,4 @@
-"""Versions over the native API (B1, B3): read, written and deleted by version; blob ids; ranges by start and end."""
+"""Versions over the native API: read, written and deleted by version; blob ids; ranges by start and end."""
 
 import re
 from collections.abc import Iterator

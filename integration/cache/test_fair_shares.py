@@ -1,4 +1,4 @@
-"""One origin or one account cannot use up what the others need (docs/reference/overload.md)."""
+"""One origin or one account cannot use up what the others need (docs/reference/limits.md)."""
 
 import json
 import random

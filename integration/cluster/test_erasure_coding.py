@@ -1,4 +1,4 @@
-"""O2, S2: real nodes store bodies as shards, lose some, and get them back, as docs/operate/erasure-coding.md says.
+"""Real nodes store bodies as shards, lose some, and get them back, as docs/operate/nodes-and-disks.md says.
 
 The intervals are the defaults unless a test says otherwise, so it is a node's return that starts a repair.
 """

@@ -1,4 +1,4 @@
-"""A node that was away catches up by itself, and on request (A4, B5): heads, versions, tombstones and parts."""
+"""A node that was away catches up by itself, and on request: heads, versions, tombstones and parts."""
 
 import itertools
 import json

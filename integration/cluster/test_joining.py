@@ -1,4 +1,4 @@
-"""Nodes that start with a configuration, and nodes that get it from another one (features A6, A7 and R2)."""
+"""Nodes that start with a configuration, and nodes that get it from another one."""
 
 import json
 import os
@@ -77,7 +77,7 @@ def assert_refused(ended: subprocess.CompletedProcess[str], *texts: str) -> None
 
 
 def test_a_node_joins_with_nothing_but_the_secret(nodes: Joining) -> None:
-    """R2: nodes serve each other's writes, and the joined node's data is in the directory that it was given."""
+    """Nodes serve each other's writes, and the joined node's data is in the directory that it was given."""
     assert nodes.put("n1", "seen/by/all", b"from n1").status == 201
     assert nodes.get("n3", "seen/by/all").body == b"from n1"
     written = nodes.put("n3", "seen/by/all", b"from n3")

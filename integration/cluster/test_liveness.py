@@ -1,4 +1,4 @@
-"""How nodes see each other's liveness, and nodes that drain: what is routed where (features A2, R3 and O3)."""
+"""How nodes see each other's liveness, and nodes that drain: what is routed where."""
 
 import subprocess
 import sys
@@ -63,7 +63,7 @@ def drain(nodes: Nodes, command: str, node: str, *options: str) -> subprocess.Co
 
 
 def test_a_broken_link_between_two_nodes_makes_neither_look_dead(tmp_path: Path) -> None:
-    """R3: others reach the node, so it is alive; when it is killed, those that could not reach it learn of that too."""
+    """Others reach the node, so it is alive; when it is killed, those that could not reach it learn of that too."""
     with running(Scattered(tmp_path, 3)) as nodes:
         path = next(path for path in (f"p{n}" for n in range(100)) if order(nodes, "n3", path)[0] == "n2")
         wait_until(lambda: order(nodes, "n1", path)[0] == "n2")
@@ -79,7 +79,7 @@ def test_a_broken_link_between_two_nodes_makes_neither_look_dead(tmp_path: Path)
 
 
 def test_drain_and_undrain_are_seen_by_all(nodes: Nodes) -> None:
-    """O3: a draining node reports itself unhealthy, others name it last, and it still serves all requests."""
+    """A draining node reports itself unhealthy, others name it last, and it still serves all requests."""
     before = order(nodes, "n1", "a/path")
     first = before[0]
     done = drain(nodes, "drain", first)
@@ -101,7 +101,7 @@ def test_drain_and_undrain_are_seen_by_all(nodes: Nodes) -> None:
 
 
 def test_draining_and_stopping_under_load_loses_no_request(nodes: Nodes) -> None:
-    """O3: clients that use any healthy node, as behind a load balancer, notice nothing."""
+    """Clients that use any healthy node, as behind a load balancer, notice nothing."""
     failures: list[str] = []
     written: list[str] = []
     healthy = list(nodes.names)

@@ -1,4 +1,4 @@
-"""Real nodes come, go and die, by the commands of docs/operate/membership.md."""
+"""Real nodes come, go and die, by the commands of docs/operate/nodes-and-disks.md."""
 
 import hashlib
 import re

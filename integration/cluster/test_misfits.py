@@ -1,4 +1,4 @@
-"""Tests that a node which its cluster refuses shows the reason in its health check and in both sides' logs (A2)."""
+"""Tests that a node which its cluster refuses shows the reason in its health check and in both sides' logs."""
 
 import json
 import time

@@ -1,4 +1,4 @@
-"""What a cluster promises for a path, on real nodes, through both HTTP paths (A1, A3, B3, B6)."""
+"""What a cluster promises for a path, on real nodes, through both HTTP paths."""
 
 import threading
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Where a cluster agrees on its configuration: embedded, Redis and etcd have one contract (A6 and A7)."""
+"""Where a cluster agrees on its configuration: embedded, Redis and etcd have one contract."""
 
 import socket
 import threading
@@ -87,7 +87,7 @@ def together(work: Callable[[int], object]) -> list[object]:
 
 
 def test_one_concurrent_writer_wins_and_all_get_its_record(place: Place) -> None:
-    """A7: the first one wins."""
+    """The first one wins."""
     registry = place.registry("race")
     outcomes = together(lambda starter: registry.create(b"%d" % starter))
     kept = {record for record, _ in outcomes}  # type: ignore[misc]
@@ -97,7 +97,7 @@ def test_one_concurrent_writer_wins_and_all_get_its_record(place: Place) -> None
 
 
 def test_one_starting_node_creates_the_cluster_and_nodes_with_other_settings_are_refused(place: Place) -> None:
-    """A6: half of them want a different write quorum; whichever wins, no node runs with a configuration that lost."""
+    """Half of them want a different write quorum; whichever wins, no node runs with a configuration that lost."""
     outcomes = together(lambda starter: place.agree("starters", starter, WANTED if starter % 2 else OTHER))
     agreed = [each for each in outcomes if isinstance(each, AgreedCluster)]
     refused = [str(each) for each in outcomes if isinstance(each, ConfigError)]

@@ -1,4 +1,4 @@
-"""The plug-ins for MinIO, Garage and SeaweedFS start clusters, and show what docs/verify/s3-conformance.md says."""
+"""The plug-ins for MinIO, Garage and SeaweedFS start clusters, and show what docs/verify/stores.md says."""
 
 import os
 import subprocess

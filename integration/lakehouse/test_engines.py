@@ -151,7 +151,7 @@ def zerofs(url: str, bucket: str) -> Iterator[tuple[str, str]]:
 def test_zerofs_finds_what_was_flushed_before_it_was_killed(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
-    """R4: a file is created by NFS and overwritten as a block device. It is small, as this build is slow."""
+    """A file is created by NFS and overwritten as a block device. It is small, as this build is slow."""
     need("nfs-cp=libnfs-utils", "nbdcopy=libnbd-bin")
     size_bytes = 8 * MIB
     large_file(tmp_path / "first", size_bytes)

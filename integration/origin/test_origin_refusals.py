@@ -25,7 +25,7 @@ def refuse_private(environ: dict[str, Any]) -> Fault | None:
 
 
 def test_an_object_that_the_origin_refuses_for_ever_stops_no_other_write(tmp_path: Path) -> None:
-    """Row R1: the object stays quarantined across restarts, does not count as lag, and can be retried or dropped."""
+    """The object stays quarantined across restarts, does not count as lag, and can be retried or dropped."""
     with moto_server.running() as moto:
         nodes = tiered(moto, tmp_path, 1, mode="write_back", lag_s_max=LAG_S_MAX)
         moto.trouble = refuse_private
@@ -99,7 +99,7 @@ def test_a_repeated_completion_waits_for_the_origin_even_if_its_upload_is_gone(t
 
 
 def test_a_key_that_no_origin_takes_is_refused_when_it_is_written(tmp_path: Path) -> None:
-    """Row A5: the client gets an error at once, because the object could never be shipped."""
+    """The client gets an error at once, because the object could never be shipped."""
     with moto_server.running() as moto:
         nodes = tiered(moto, tmp_path, 1, mode="write_back", lag_s_max=LAG_S_MAX, key_prefix="cluster/")
         with running(nodes):

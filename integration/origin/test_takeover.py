@@ -104,7 +104,6 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
 
 @pytest.mark.parametrize("kind", EXAMPLES)
 def test_every_legal_key_of_a_bucket_is_taken_over_as_it_is(kind: str, moto: Moto, own_server: Nodes) -> None:
-    """This test covers feature A5."""
 
     @settings(max_examples=EXAMPLES[kind], deadline=None, suppress_health_check=list(HealthCheck))
     @given(st.lists(legal_keys, min_size=1, max_size=12, unique=True))
@@ -178,7 +177,6 @@ def test_other_clients_of_the_origin_see_an_objects_headers(moto: Moto, body: by
 
 
 def test_origin_keys_that_are_not_valid_paths_are_not_listed(moto: Moto) -> None:
-    """This test covers feature A5."""
     strange = ["/etc/passwd", "..//x", "A\nB", "e\u0301"]
     with opened("simulated", moto) as origin_bucket:
         listed = origin_bucket.run(taken_over(origin_bucket, [*strange, "photos/cat.jpg", "native path"]))

@@ -1,4 +1,4 @@
-"""An origin behind a cluster: write-through, write-back and read-through (A5, R1), with moto's S3 as the origin."""
+"""An origin behind a cluster: write-through, write-back and read-through, with moto's S3 as the origin."""
 
 import sqlite3
 import time
@@ -52,7 +52,6 @@ def is_import_done(nodes: TieredNodes, node: str) -> bool:
 
 
 def test_write_back_ships_an_object_under_its_key_with_its_metadata(moto: Moto, back: TieredNodes) -> None:
-    """This test covers feature R1."""
     small = back.ask("n1", "PUT", blob("photos/small"), b"small", {"content-type": "text/plain"})
     assert small.status == 201
     assert back.ask("n2", "PUT", "/photos", b"").status == 200
@@ -71,7 +70,6 @@ def test_write_back_ships_an_object_under_its_key_with_its_metadata(moto: Moto, 
 
 
 def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, back: TieredNodes) -> None:
-    """This test covers feature R1."""
     moto.trouble = lambda _: "cut"
     try:
         for number in range(40):
@@ -88,7 +86,6 @@ def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, b
 
 
 def test_write_through_reaches_the_origin_before_it_is_acknowledged(moto: Moto, through: TieredNodes) -> None:
-    """This test covers feature A5."""
     for number, node in enumerate(through.names * 2):
         body = LARGE[number:] if number % 2 else b"%d" % number
         assert through.ask(node, "PUT", blob(f"through/{number % 3}"), body).status == 201
@@ -100,7 +97,6 @@ def test_write_through_reaches_the_origin_before_it_is_acknowledged(moto: Moto, 
 def test_a_write_through_that_the_origin_does_not_take_is_unknown_and_shipped_later(
     moto: Moto, through: TieredNodes
 ) -> None:
-    """This test covers feature A5."""
     moto.trouble = lambda _: "cut"
     try:
         unknown = through.ask("n1", "PUT", blob("doubt"), b"once", {"x-amberio-write-id": "w1"})
@@ -138,7 +134,7 @@ def test_an_object_is_shipped_although_the_origins_response_is_lost(moto: Moto, 
 
 
 def test_parts_that_no_replica_has_come_from_the_origin_once_and_stay(moto: Moto, through: TieredNodes) -> None:
-    """Feature A5: concurrent range reads share one fetch from the origin."""
+    """Concurrent range reads share one fetch from the origin."""
     assert through.ask("n1", "PUT", blob("evicted"), LARGE).status == 201
     through.wait_until_replicated("evicted")
     for node in through.names:
@@ -177,7 +173,7 @@ def test_a_write_replaces_only_what_the_default_origin_had_when_it_was_taken_ove
 
 @pytest.mark.deep
 def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto: Moto, tmp_path: Path) -> None:
-    """Feature A5: an import fetches bodies on demand, and continues when a node is killed."""
+    """An import fetches bodies on demand, and continues when a node is killed."""
     nodes = tiered(moto, tmp_path, 3, mode="write_back")
     put = {"Bucket": nodes.bucket, "ContentType": "text/plain", "Metadata": {"who": "before"}}
     for number in range(45):
@@ -226,7 +222,7 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
 
 
 def test_operators_can_locate_ship_and_restore_objects_on_demand(moto: Moto, back: TieredNodes) -> None:
-    """Feature B4: the origin index shows which ranges of an object are on a node's disks."""
+    """The origin index shows which ranges of an object are on a node's disks."""
     assert back.ask("n1", "PUT", blob("demand/large"), LARGE * 40).status == 201
     reply = back.request("POST /_admin/v1/origins/ship?path=demand/large", at="n2")
     assert (reply.status, reply.json["generation"], reply.json["target"]) == (200, 1, "demand/large")
@@ -257,7 +253,7 @@ def test_operators_can_locate_ship_and_restore_objects_on_demand(moto: Moto, bac
 
 @pytest.mark.deep
 def test_only_shipped_objects_are_evicted_and_they_stay_readable(moto: Moto, tmp_path: Path) -> None:
-    """Feature R1: above the cache's size limit, only parts that the origin has confirmed are evicted."""
+    """Above the cache's size limit, only parts that the origin has confirmed are evicted."""
     nodes = tiered(moto, tmp_path, 3, mode="write_back", evict=True)
     nodes.more = {"cache": {"size_bytes": 1_000_000}}
     bodies = {f"evict/{number}": LARGE + b"%d" % number for number in range(12)}
@@ -284,7 +280,7 @@ def test_only_shipped_objects_are_evicted_and_they_stay_readable(moto: Moto, tmp
 def test_a_tombstone_is_collected_only_after_its_deletion_is_finalized_at_the_origin(
     moto: Moto, tmp_path: Path
 ) -> None:
-    """Feature B5: a tombstone stays while its deletion is unshipped, or an older request may still reach the origin."""
+    """A tombstone stays while its deletion is unshipped, or an older request may still reach the origin."""
     lifetime_s = 4.0
     nodes = tiered(moto, tmp_path, 3, mode="write_back", request_lifetime_s=lifetime_s)
     nodes.more = {"healing": {"every_s": 0.2, "tombstone_grace_s": 0.1, "tombstones_every_s": 0.1}}

@@ -2,18 +2,22 @@
 
 import subprocess
 import sys
+from fnmatch import fnmatch
 from pathlib import Path
 
 from integration.support.packages import ROOT
 
-OF_OTHERS = {".venv", ".venv-clients", ".pytest_cache", "build", "runs"}
-DOCUMENTS = sorted(
-    file
-    for place in ROOT.iterdir()
-    if place.name not in OF_OTHERS
-    for file in (place.rglob("*.md") if place.is_dir() else (place,))
-    if file.suffix == ".md"
-)
+OF_OTHERS = {".git", ".venv", ".venv-clients", ".mypy_cache", ".pytest_cache", ".ruff_cache", "build", "runs"}
+
+
+def files(*patterns: str) -> list[Path]:
+    """Return the project's own files whose names match one of the patterns. This works without Git."""
+    places = [place for place in ROOT.iterdir() if place.name not in OF_OTHERS]
+    everything = (file for place in places for file in (place.rglob("*") if place.is_dir() else (place,)))
+    return sorted(file for file in everything if any(fnmatch(file.name, pattern) for pattern in patterns))
+
+
+DOCUMENTS = files("*.md")
 
 
 class Clone:

@@ -40,11 +40,11 @@ TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding=
 
 
 OVERVIEW = "".join(
-    (ROOT / name).read_text(encoding="utf-8")
-    for name in ("README.md", "docs/reference/commands.md", "docs/tutorial/cluster.md")
+    (ROOT / name).read_text(encoding="utf-8") for name in ("README.md", "docs/index.md", "docs/tutorial/server.md")
 )
 QUICK = ("tracegen scenarios", "python -m impl.server --help")
 ELSEWHERE = {
+    "make setup": ".ci/run",
     "make test": ".ci/run",
     "make image": "integration/deploy/test_image.py",
     "amberio cache": "integration/cache/test_cache_command.py",
@@ -55,21 +55,8 @@ ELSEWHERE = {
     "amberio cluster status": "integration/admin/test_admin_faults.py",
     "amberio doctor": "integration/deploy/test_doctor.py",
     "amberio drain": "integration/cluster/test_liveness.py",
-    "tracegen run minority-partition --seed 7": "integration/project/test_tutorial.py",
     "tracegen run minority-partition --backend docker": "tracegen/amberio/tests/test_docker_run.py",
     "checker verify": "integration/project/test_tutorial.py",
-    "checker new-spec": "checker/tests/specs/test_new_spec.py",
-    "checker audit": "checker/tests/test_audit.py",
-    "checker history": "checker/tests/history/test_command.py",
-    "checker model": "checker/tests/specs/modelcheck/test_model.py",
-    "tracegen sim --seeds": "tracegen/amberio/search/tests/test_sweep.py",
-    "tracegen sim --cluster": "integration/harness/test_dask_cluster.py",
-    "tracegen sim --target behaviours": "tracegen/amberio/tests/sim/test_behaviours.py",
-    "tracegen search": "tracegen/amberio/search/tests/test_search.py",
-    "tracegen replay": "tracegen/amberio/search/tests/test_crossing.py",
-    "tracegen mutants": "tracegen/amberio/search/tests/test_mutants.py",
-    "tracegen s3": "tracegen/systems/s3/tests/test_conformance.py",
-    "tracegen run --system": "tracegen/systems/tests/test_systems.py",
 }
 """The prefixes of commands that need more than a shell or take hours, each with the file that covers it."""
 

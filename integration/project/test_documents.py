@@ -1,31 +1,44 @@
-"""The files that the documents link to exist, and so do the functions that they name there."""
+"""The pages, sections and functions that the documents and the sources point to exist."""
 
 import re
-from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
 
-from integration.project.clone import DOCUMENTS
-from integration.support.manual import RUNBOOKS, runbook_urls, sections
+from integration.project.clone import DOCUMENTS, files
+from integration.support.manual import RUNBOOKS, anchors, runbook_urls, sections
 from integration.support.packages import ROOT
 from tracegen.cli.ci_job import SUMMARY
 
-LINK = re.compile(r"(?<!\[)\]\(([^)#\s]+)[^)]*\)")  # `[](P)` is TLA+
+LINK = re.compile(r"(?<!\[)\]\(([^)\s]+)[^)]*\)")  # `[](P)` is TLA+
+PAGE = re.compile(r"(?<![\w/])docs/[\w/-]+\.md(?:#[\w-]+)?")
+"""The pattern with which messages, docstrings, specs and alerts send a reader to the manual."""
+SOURCES = ("*.py", "*.js", "*.jinja", "*.json", "*.tla", "*.cfg", "*.toml", "*.yaml", "*.yml", "*.service", "*.proto")
 CITED = re.compile(r"https://\S+|\b([\w-]+\.md)\b")
 """The pattern that captures the name of a Markdown file. URLs match without a capture, so they are skipped."""
 DEFINED = re.compile(r"`([\w./]+\.py)` `([\w.]+)`")
 
 
-def linked(document: Path) -> Iterator[Path]:
-    for target in LINK.findall(document.read_text(encoding="utf-8")):
-        if "://" not in target:
-            yield document.parent / target
+@cache
+def exists(target: str, start: Path) -> bool:
+    """Return whether a link of the form FILE, FILE#ANCHOR or #ANCHOR leads somewhere from the file `start`."""
+    name, _, anchor = target.partition("#")
+    file = start.parent / name if name else start
+    return file.exists() and (not anchor or file.suffix != ".md" or anchor in anchors(file.read_text(encoding="utf-8")))
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
-def test_links_lead_somewhere(document: Path) -> None:
-    assert [str(target) for target in linked(document) if not target.exists()] == []
+def test_links_lead_to_a_file_and_section(document: Path) -> None:
+    targets = [target for target in LINK.findall(document.read_text(encoding="utf-8")) if "://" not in target]
+    assert [target for target in targets if not exists(target, document)] == []
+
+
+def test_each_page_and_section_that_a_source_names_exists() -> None:
+    named = [(file, page) for file in files(*SOURCES) for page in PAGE.findall(file.read_text(encoding="utf-8"))]
+    named = [(file, page) for file, page in named if not file.is_relative_to(ROOT / "integration/stability/fixtures")]
+    assert {file.suffix for file, _ in named} >= {".py", ".tla", ".yaml"}
+    assert [(file, page) for file, page in named if not exists(page, ROOT / "README.md")] == []
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
@@ -55,6 +68,6 @@ def test_each_alert_links_to_a_runbook_of_its_own_and_each_runbook_has_an_alert(
 def test_no_source_cites_a_document_that_is_not_in_the_repository() -> None:
     known = {document.name for document in DOCUMENTS} | {SUMMARY}
     packages = ("impl", "checker", "tracegen", "integration", "ci")
-    files = [*DOCUMENTS, *(file for package in packages for file in (ROOT / package).rglob("*.py"))]
-    cited = [(file, name) for file in files for name in CITED.findall(file.read_text(encoding="utf-8"))]
+    citing = [*DOCUMENTS, *(file for package in packages for file in (ROOT / package).rglob("*.py"))]
+    cited = [(file, name) for file in citing for name in CITED.findall(file.read_text(encoding="utf-8"))]
     assert [(file, name) for file, name in cited if name and name not in known] == []

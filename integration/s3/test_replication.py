@@ -97,7 +97,7 @@ def test_a_replica_has_the_id_time_bytes_metadata_and_lock_of_its_source(sites: 
 
 @pytest.mark.deep
 def test_both_sides_write_one_key_and_each_id_means_the_same_version_on_both(sites: Sites, bucket: str) -> None:
-    """A9: with more versions than a head holds."""
+    """With more versions than a head holds."""
     named, sides = {"Bucket": bucket, "Key": "k"}, (sites.here, sites.there)
     bodies = {}
     for number in range(40):

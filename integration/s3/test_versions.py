@@ -1,4 +1,4 @@
-"""Versions over S3 (O1, B1, B3): kept, named, deleted by markers, listed, and as consistent as any write."""
+"""Versions over S3: kept, named, deleted by markers, listed, and as consistent as any write."""
 
 # ruff: noqa: F811 - fixtures are imported, and asked for by name
 

@@ -1,4 +1,4 @@
-"""Listings of the interfaces that docs/reference/stability.md declares stable, and a check for breaking changes.
+"""Listings of the interfaces that docs/status.md#what-stays-stable declares stable, and a check for breaking changes.
 
 A listing has one line for each *owner*, such as a class or a configuration section. The line has the owner's name
 followed by its *members*, such as fields or settings. A member's text contains everything that must not change about

@@ -1,6 +1,6 @@
 """The script behind `make fixtures COMMIT=REVISION`, which has a commit's own code write its fixtures.
 
-See docs/reference/stability.md.
+See docs/status.md#what-stays-stable.
 """
 
 import os

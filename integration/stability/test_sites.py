@@ -1,4 +1,4 @@
-"""What was stored with any earlier commit opens, whole, with this checkout (docs/reference/stability.md)."""
+"""What was stored with any earlier commit opens, whole, with this checkout (docs/status.md#what-stays-stable)."""
 
 import shutil
 from pathlib import Path

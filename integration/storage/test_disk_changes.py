@@ -1,4 +1,4 @@
-"""Disks are added, drained, lost and replaced while real nodes serve; rows R3, S2, O2, O3 and O7."""
+"""Disks are added, drained, lost and replaced while real nodes serve."""
 
 import os
 import random

@@ -1,4 +1,4 @@
-"""Nodes with two disks each: objects, restarts, kills, a full disk, and one that came back empty; row R3."""
+"""Nodes with two disks each: objects, restarts, kills, a full disk, and one that came back empty."""
 
 import itertools
 import shutil

@@ -1,4 +1,4 @@
-"""A node that starts with the data of an older version continues with all of it; row B7."""
+"""A node that starts with the data of an older version continues with all of it."""
 
 import contextlib
 import random

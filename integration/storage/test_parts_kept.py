@@ -1,4 +1,4 @@
-"""A node's disk holds just the parts that its heads name: bad ones are restored, unnamed ones go (B2, B5)."""
+"""A node's disk holds just the parts that its heads name: bad ones are restored, unnamed ones go."""
 
 import hashlib
 import re

@@ -1,4 +1,4 @@
-"""Real nodes on the engines `memory` and `files`, as docs/internals/engines.md describes them."""
+"""Real nodes on the engines `memory` and `files`, as docs/internals/storage.md describes them."""
 
 import json
 import shutil

@@ -276,7 +276,7 @@ class Nodes:
     def ask_as_node(self, node: str, method: str, target: str, body: bytes = b"", secret: str = SECRET) -> Reply:
         """Send a request to a node's internal API, authenticated with the cluster secret, and return the reply.
 
-        The response to the node's challenge is computed from docs/operate/nodes.md, independently of the server's code.
+        The response to the node's challenge is computed from docs/operate/security.md, not by the server's code.
         """
         challenge = self.ask(node, method, target).headers["x-amberio-challenge"]
         digest = hashlib.sha256(body).hexdigest()

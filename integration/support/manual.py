@@ -23,8 +23,12 @@ def sections(page: str) -> dict[str, str]:
     `page` is relative to the repository's root.
     """
     _, *parts = re.split(r"^##+ (.+)\n", (ROOT / page).read_text(encoding="utf-8"), flags=re.MULTILINE)
-    anchors = (re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in parts[::2])
-    return dict(zip(anchors, parts[1::2], strict=True))
+    return dict(zip(map(_anchor, parts[::2]), parts[1::2], strict=True))
+
+
+def anchors(markdown: str) -> set[str]:
+    """Return the anchors of all headings in a Markdown text."""
+    return set(map(_anchor, re.findall(r"^#+ (.+)$", _BLOCK.sub("", markdown), re.MULTILINE)))
 
 
 def commands(url: str, after: str = "") -> list[str]:
@@ -37,3 +41,7 @@ def commands(url: str, after: str = "") -> list[str]:
     block = _BLOCK.search(text, text.find(after)) if after in text else None
     assert block, f"{url} has no commands after {after!r}"
     return [line.strip() for line in block[1].replace("\\\n", " ").splitlines()]
+
+
+def _anchor(heading: str) -> str:
+    return re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")

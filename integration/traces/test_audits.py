@@ -1,4 +1,4 @@
-"""Each of our manifests has only the gaps that the file of waivers beside it justifies (docs/verify/audit.md).
+"""Each of our manifests has only the gaps that the file of waivers beside it justifies (docs/verify/trace-modules.md).
 
 The runs are deterministic. Those of the gate are also sequential scripts, so that the server's timing cannot change
 their gaps. If a change of timing opens a gap in another run, choose a run that closes it.

@@ -15,7 +15,7 @@
 (*                                                                         *)
 (* What this leaves out: files, which are found on any disk; the copies of *)
 (* a database; and a start with none of the disks of the last run, after   *)
-(* that has changed the table (docs/operate/disks.md, Limits).             *)
+(* that has changed the table.                                             *)
 (***************************************************************************)
 EXTENDS Naturals
 

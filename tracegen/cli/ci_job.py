@@ -1,4 +1,4 @@
-"""Runs a check as a CI job, for the GitHub action and the GitLab template (docs/verify/gating.md).
+"""Runs a check as a CI job, for the GitHub action and the GitLab template (docs/verify/search.md#gate-merges).
 
     python -P -m tracegen.cli.ci_job "checker verify runs/ci" REPORTS
 

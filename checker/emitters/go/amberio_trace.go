@@ -1,5 +1,5 @@
 // Package amberiotrace writes a node's causally linked events for `checker verify`.
-// Copy this file into your project (MIT licence). The format is in Amberio's docs/verify/emitters.md.
+// Copy this file into your project (MIT licence). The format is in Amberio's docs/verify/traces.md#add-an-emitter.
 //
 // An event is in the file when Emit returns, so it survives kill -9. It is not synced to the disk.
 package amberiotrace

@@ -15,7 +15,7 @@ import java.util.Map;
 
 /**
  * Writes the causally linked events of one incarnation of a node for {@code checker verify}. Threads may share it.
- * Copy this file into your project (MIT licence). The format is in Amberio's docs/verify/emitters.md.
+ * Copy this file into your project (MIT licence). The format is in Amberio's docs/verify/traces.md#add-an-emitter.
  *
  * <p>An event is in the file when {@link #emit} returns, so it survives kill -9. It is not synced to the disk.
  */

@@ -1,5 +1,5 @@
 //! Writes a node's causally linked events for `checker verify`.
-//! Copy this file into your project (MIT licence). The format is in Amberio's docs/verify/emitters.md.
+//! Copy this file into your project (MIT licence). The format is in Amberio's docs/verify/traces.md#add-an-emitter.
 //!
 //! An event is in the file when `emit` returns, so it survives `kill -9`. It is not synced to the disk.
 #![allow(dead_code)] // few programs use all of it

@@ -59,7 +59,7 @@ def read_unknown(paths: Sequence[Path], settings: Sequence[str]) -> RawLog:
     try:
         log = msgspec.convert({"files": _usual_files(paths), "skip_text": True} | given, Log).with_defaults()
     except msgspec.ValidationError as error:
-        raise CannotCheck(f"--set: {error}; docs/reference/logs.md has the keys of [log]") from error
+        raise CannotCheck(f"--set: {error}; docs/reference/manifests.md#reading-logs has the keys of [log]") from error
     if error_text := "log.convert: needs a manifest; see --manifest" if log.convert else next(log.errors(), None):
         raise CannotCheck(f"--set {error_text}")
     try:

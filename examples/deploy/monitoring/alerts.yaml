@@ -1,6 +1,6 @@
 # Alert rules for Prometheus; alerts-test.yaml tests each. They expect the nodes' job to be named amberio.
 # critical: requests fail, or data is at risk. warning: it can wait for working hours.
-# runbook_url is a path in the repository; docs/operate/monitoring.md shows how to point it at your copy of the manual.
+# runbook_url is a path in the repository; docs/operate/admin.md#metrics-and-alerts shows how to point it at your copy of the manual.
 groups:
   - name: amberio
     rules:

@@ -1,6 +1,6 @@
 """The admin operations that verify the copies and references of all registers, the log tier, and the encryption keys.
 
-See docs/operate/membership.md.
+See docs/operate/nodes-and-disks.md.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""The admin operations that change the membership and report progress (docs/operate/membership.md)."""
+"""The admin operations that change the membership and report progress (docs/operate/nodes-and-disks.md)."""
 
 from collections import Counter
 from collections.abc import Callable

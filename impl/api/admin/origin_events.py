@@ -1,4 +1,4 @@
-"""The webhook at which a shared origin reports its changes (docs/operate/cache-events.md).
+"""The webhook at which a shared origin reports its changes (docs/operate/cache.md#keep-the-cache-fresh-with-events).
 
 The webhook is not behind the access guard. It accepts only the bucket's event token, which no other API accepts.
 """

@@ -83,7 +83,7 @@ class SegmentCalls:
     def directory(self) -> Path:
         """The directory of this node's trace files. Reading it raises InvalidArgument if tracing is off."""
         if not self._settings.enabled or self._settings.directory is None:
-            remedy = "set trace.enabled, trace.directory and trace.verify_every_s (docs/verify/continuous.md)"
+            remedy = "set trace.enabled, trace.directory and trace.verify_every_s (docs/operate/admin.md)"
             raise InvalidArgument(f"{self._node.node_id} writes no trace; {remedy}")
         return self._settings.directory
 

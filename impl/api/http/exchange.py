@@ -255,7 +255,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
 
 
 def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Response:
-    """Return the JSON response for an error (docs/reference/native-api.md), with the error's status and code.
+    """Return the JSON response for an error (docs/reference/apis.md), with the error's status and code.
 
     If the error has no message, the first line of its class's docstring is sent.
     """

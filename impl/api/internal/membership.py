@@ -1,4 +1,4 @@
-"""Cluster membership, under /internal/v1: the configuration for joining nodes, and draining (A6, R2, O3).
+"""Cluster membership, under /internal/v1: the configuration for joining nodes, and draining.
 
 Callers must know the cluster secret. The node proves that it knows the secret too: each response carries a proof over
 its body.

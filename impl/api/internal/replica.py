@@ -1,4 +1,4 @@
-"""The internal API, under /internal/v1 (docs/reference/native-api.md): this replica's own records, for nodes and tools.
+"""The internal API, under /internal/v1 (docs/reference/apis.md): this replica's own records, for nodes and tools.
 
 Every request must prove knowledge of the cluster secret (`authentication.py`). Client keys give no access.
 """

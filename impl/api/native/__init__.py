@@ -1,1 +1,1 @@
-"""The native API, under /_/api/v1 (docs/reference/native-api.md), and its access control."""
+"""The native API, under /_/api/v1 (docs/reference/apis.md), and its access control."""

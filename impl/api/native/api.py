@@ -1,4 +1,4 @@
-"""The native API for clients, under /_/api/v1 (docs/reference/native-api.md)."""
+"""The native API for clients, under /_/api/v1 (docs/reference/apis.md)."""
 
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime

@@ -1,4 +1,4 @@
-"""Versions whose number the client chooses, with `PUT ...?version=N` (docs/reference/native-api.md).
+"""Versions whose number the client chooses, with `PUT ...?version=N` (docs/reference/apis.md).
 
 The id of an ordinary version is the generation that made it, which a client cannot predict: deletes count too, and a
 new path continues the generations of collected ones. A numbered version therefore has a global id, as a replica does

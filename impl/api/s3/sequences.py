@@ -1,4 +1,4 @@
-"""The headers by which S3 clients read a logged bucket as of a sequence number (docs/operate/log-tier.md)."""
+"""The headers by which S3 clients read a logged bucket as of a sequence number (docs/use/log-tier.md)."""
 
 from typing import Final
 

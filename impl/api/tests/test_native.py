@@ -1,4 +1,4 @@
-"""The responses of the native API, with both HTTP servers (docs/reference/native-api.md)."""
+"""The responses of the native API, with both HTTP servers (docs/reference/apis.md)."""
 
 import hashlib
 from urllib.parse import quote

@@ -1,4 +1,4 @@
-"""O2: every erasure backend decodes each decodable set of shards, and any corruption of a shard is detected."""
+"""Every erasure backend decodes each decodable set of shards, and any corruption of a shard is detected."""
 
 import random
 from collections.abc import Collection

@@ -1,4 +1,4 @@
-"""A node learns from pings which other nodes are alive (feature R3)."""
+"""A node learns from pings which other nodes are alive."""
 
 import msgspec
 import pytest

@@ -7,7 +7,7 @@ from impl.config.settings import ComponentSection
 
 
 class ConsoleSettings(ComponentSection, frozen=True):
-    """The web console (docs/operate/console.md).
+    """The web console (docs/operate/admin.md#the-console).
 
     All nodes must have the same setting. Otherwise, if they share one address, a stored page that one node serves
     without a sandbox could read the credentials of the console that another node serves.

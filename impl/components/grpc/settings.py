@@ -8,7 +8,7 @@ from impl.config.source import Source
 
 
 class GrpcSettings(ComponentSection, frozen=True):
-    """The gRPC API (docs/use/grpc.md)."""
+    """The gRPC API (docs/use/clients.md#grpc)."""
 
     KEY: ClassVar[str] = "grpc"
     IS_FOR_CLIENTS: ClassVar[bool] = True

@@ -6,7 +6,7 @@ from impl.config.settings import ComponentSection
 
 
 class CatalogSettings(ComponentSection, frozen=True):
-    """The Iceberg catalog (docs/use/iceberg.md)."""
+    """The Iceberg catalog (docs/use/tables.md)."""
 
     KEY: ClassVar[str] = "catalog"
     IS_FOR_CLIENTS: ClassVar[bool] = True
@@ -16,7 +16,7 @@ class CatalogSettings(ComponentSection, frozen=True):
 
 
 class SharingSettings(ComponentSection, frozen=True):
-    """Delta Sharing (docs/use/delta-sharing.md)."""
+    """Delta Sharing (docs/use/tables.md#delta-sharing)."""
 
     KEY: ClassVar[str] = "sharing"
     IS_FOR_CLIENTS: ClassVar[bool] = True

@@ -123,7 +123,7 @@ class LogAdmin:
 
     def _log(self) -> "LogService":
         if self._service is None:
-            raise InvalidArgument("this cluster has no log; see log.backend in docs/operate/log-tier.md")
+            raise InvalidArgument("this cluster has no log; see log.backend in docs/use/log-tier.md")
         return self._service
 
     async def _check_owner(self, name: str, at: int) -> None:

@@ -7,7 +7,7 @@ class LogUnavailable(NotReady):
     """The ordered log cannot be reached, or cannot be used; nothing was done."""
 
     code = "LogUnavailable"
-    remedy = "Check that the log is running, then retry ([log tier](../operate/log-tier.md))."
+    remedy = "Check that the log is running, then retry ([log tier](../use/log-tier.md))."
 
 
 class LogGap(NotReady):
@@ -15,8 +15,7 @@ class LogGap(NotReady):
 
     code = "LogGap"
     remedy = (
-        "Restore what was lost, or continue from the origin "
-        "([log tier](../operate/log-tier.md#when-something-is-lost))."
+        "Restore what was lost, or continue from the origin ([log tier](../use/log-tier.md#when-something-is-lost))."
     )
 
 

@@ -46,7 +46,7 @@ class HidingCheck(StartCheck):
     async def require(self) -> None:
         if not self._has_result:
             if reason := await self._why_not():
-                self.failure = ConfigError(f"{reason} (docs/operate/log-tier.md)")
+                self.failure = ConfigError(f"{reason} (docs/use/log-tier.md)")
                 self.failed.set()
             self._has_result = True
         if self.failure is not None:

@@ -66,7 +66,7 @@ class LogEtcdSettings(EtcdSettings, frozen=True):
 
 
 class LogSettings(ComponentSection, frozen=True):
-    """The log-authoritative tier (docs/operate/log-tier.md).
+    """The log-authoritative tier (docs/use/log-tier.md).
 
     Nodes must agree on which log or register decides a path, and on how long the log's data is kept.
     """
@@ -182,7 +182,7 @@ class LogSettings(ComponentSection, frozen=True):
         """Return the reason why a cluster of `members` nodes cannot use this log, or None if it can."""
         if self.backend != "file" or members <= 1:
             return None
-        return f"log.backend is file, which {members} nodes cannot share; use etcd (docs/operate/log-tier.md)"
+        return f"log.backend is file, which {members} nodes cannot share; use etcd (docs/use/log-tier.md)"
 
     def decides(self, path: str) -> bool:
         """Return whether a path is stored in the log, and not in a replicated register.

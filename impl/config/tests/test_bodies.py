@@ -1,4 +1,4 @@
-"""O2: the section `bodies` selects an erasure code for each path, and unusable codes are refused."""
+"""The section `bodies` selects an erasure code for each path, and unusable codes are refused."""
 
 from typing import Any
 

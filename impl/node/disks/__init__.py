@@ -1,4 +1,4 @@
-"""Changes to the disks of a node while it serves (docs/operate/disks.md). The rules are in impl/protocol/disks.py.
+"""Changes to the disks of a node while it serves (docs/operate/nodes-and-disks.md), by impl/protocol/disks.py.
 
 operations.py   add, drain and replace: each checks what an operator asks for, and changes the disk table
 rebalancer.py   the background job that makes the disks match the table, and that resumes after a crash

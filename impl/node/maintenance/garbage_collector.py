@@ -184,7 +184,7 @@ class GarbageCollector(Job):
         self._passes += 1
         if self._unreadable:
             log.warning(
-                "parts are kept, as corrupt objects may name them; see docs/internals/bit-rot.md",
+                "parts are kept, as corrupt objects may name them; see docs/internals/storage.md",
                 slots=len(self._unreadable),
             )
 

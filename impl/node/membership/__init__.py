@@ -1,4 +1,4 @@
 """Membership changes: how nodes follow epochs, copy and drop slots, and count copies.
 
-See docs/operate/membership.md.
+See docs/operate/nodes-and-disks.md.
 """

@@ -80,5 +80,5 @@ class Unfinished:
         if any(may_follow_its_end(now, wire.decode_membership(head.body)) for head in heads if head and head.body):
             raise NotReady(
                 "the move may have finished before this node lost its data, and then it had the only copy of later "
-                "writes; restore the whole cluster from a backup (docs/operate/backup.md)"
+                "writes; restore the whole cluster from a backup (docs/operate/recovery.md#back-up)"
             )

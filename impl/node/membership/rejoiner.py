@@ -235,7 +235,7 @@ class Rejoiner(Job):
                 away = ", ".join(node for node in group.nodes if node not in pages and node != self._node_id)
                 raise NotReady(
                     f"slot {slot} cannot be caught up without {away}; start it; if its disk is also lost, "
-                    "restore the whole cluster from a backup (docs/operate/backup.md)"
+                    "restore the whole cluster from a backup (docs/operate/recovery.md#back-up)"
                 )
             floors[slot] = _highest(floor for page in counted for of, floor in page.floors if of == slot)
         back = events.Back(

@@ -203,7 +203,7 @@ class Uninitialised:
             changed = ", ".join(self._agreed.changed) or "the agreed settings"
             return (
                 f"{self._node_id} waits for {', '.join(silent)} to start with the same values of {changed}; "
-                f"the log has any that differ, and docs/tutorial/cluster.md says how to change them ({faults})"
+                f"the log has any that differ, and docs/tutorial/server.md says how to change them ({faults})"
             )
         if (is_initialised or self._may_decide) and not self._has_cluster_token:
             waiting = f"{self._node_id} is new, and waits for {self._founder} to start and to choose the cluster's id"

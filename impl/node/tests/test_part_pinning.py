@@ -1,4 +1,4 @@
-"""A replica accepts a head only with the parts that it refers to, and these are not collected meanwhile (B2, B6)."""
+"""A replica accepts a head only with the parts that it refers to, and these are not collected meanwhile."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence

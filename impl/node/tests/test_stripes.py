@@ -1,4 +1,4 @@
-"""O2: which shards a write waits for, which ones a read and a repair fetch, and what a pass of repair reports."""
+"""Which shards a write waits for, which ones a read and a repair fetch, and what a pass of repair reports."""
 
 import asyncio
 from collections.abc import Sequence

@@ -1,8 +1,8 @@
 """The options of an origin, declared once for the admin API, the command line and the console. Pure.
 
-To add a setting, add a field to `Origin` (definition.py), and a field of the same name to `OriginOptions`. The API's
+To add a setting, add a field to `Origin` (origin.py), and a field of the same name to `OriginOptions`. The API's
 schema, the options of `amberio origin attach`, `amberio origin change` and `amberio cache`, and the console's form
-all follow from that. Then use the setting, and describe it in docs/operate/cache.md.
+all follow from that. Then use the setting. Its docstring is its `--help`.
 """
 
 import posixpath

@@ -1,4 +1,4 @@
-"""Liveness views merge in any order, suspect a node before they declare it down, and can be refuted (R3)."""
+"""Liveness views merge in any order, suspect a node before they declare it down, and can be refuted."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st

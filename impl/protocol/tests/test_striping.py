@@ -1,4 +1,4 @@
-"""O2, O3: the placement of shards, the losses that they survive, and the plans that repair them."""
+"""The placement of shards, the losses that they survive, and the plans that repair them."""
 
 from collections import Counter
 from itertools import combinations

@@ -106,7 +106,7 @@ class Dialler:
 
 def _of_refusal(node: str, address: Address, refused: LinkRefused) -> list[Finding]:
     detail = f" ({refused.detail})" if refused.detail else ""
-    found = PEERS.of_error(refused, f"see the reason `{refused.reason}` in docs/operate/nodes.md")
+    found = PEERS.of_error(refused, f"see the reason `{refused.reason}` in docs/operate/security.md")
     return [PEERS("error", f"{node} at {address}: {each.text}{detail}", each.remedy) for each in found]
 
 

@@ -1,4 +1,4 @@
-"""HTTP workers: the processes that serve a node's S3 clients with `--workers N` (docs/operate/workers.md).
+"""HTTP workers: the processes that serve a node's S3 clients with `--workers N` (docs/operate/deploy.md).
 
 The node's own process keeps the disks, the links, the protocol and the trace, so the cluster sees one node however many
 workers it has. A worker has no durable state. It handles TLS, HTTP, signatures and policies, and runs the most frequent

@@ -1,4 +1,4 @@
-"""A node sends its configuration to a joining node, but without secrets (feature R2)."""
+"""A node sends its configuration to a joining node, but without secrets."""
 
 from typing import Any
 

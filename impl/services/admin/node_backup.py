@@ -1,6 +1,6 @@
 """Backup of a stopped node's disks to one ZIP file, and restoration from that file.
 
-The format is ZIP because it has an index, and a checksum of each file. See docs/operate/backup.md.
+The format is ZIP because it has an index, and a checksum of each file. See docs/operate/recovery.md#back-up.
 """
 
 import os

@@ -1,4 +1,4 @@
 """Server-side encryption of object bodies, for every API. The storage layers below see only ciphertext.
 
-See docs/operate/encryption.md.
+See docs/operate/security.md#encrypt-objects.
 """

@@ -5,7 +5,7 @@ unless the version is replicated to another bucket. Each cluster counts generati
 version gets a *global id*, `NUMBER.TOKEN`, which its replica keeps although the replica has another number. A version
 has only one id, because bucket policies compare ids as text.
 
-A blob id (docs/reference/native-api.md) also identifies a version of a path. It is a ULID: 48 bits of time in
+A blob id (docs/reference/apis.md) also identifies a version of a path. It is a ULID: 48 bits of time in
 milliseconds and 80 further bits, in Crockford's base 32, so its 26 characters sort by time (github.com/ulid/spec). The
 time is the version's, and the other bits are a digest of the version's identity. Every node therefore computes the same
 blob id, and it need not be stored.

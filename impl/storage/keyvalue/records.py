@@ -1,4 +1,4 @@
-"""The human-readable format of a key-value engine's records (docs/internals/engines.md). This module is pure.
+"""The human-readable format of a key-value engine's records (docs/internals/storage.md). This module is pure.
 
 Each value consists of:
 

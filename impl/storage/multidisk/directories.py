@@ -231,7 +231,7 @@ class Directories:
         if not (self.are_missing_lost or may_continue(edited, [each.number for each in members if not each.failure])):
             raise DiskFailed(
                 "more than half of the node's disks are out of service; mount them and restart the node, or, if they "
-                f"are lost, restart it with the file {DISKS_LOST} (docs/operate/disks.md)"
+                f"are lost, restart it with the file {DISKS_LOST} (docs/operate/nodes-and-disks.md#add-or-drain-a-disk)"
             )
         table = successor(edited, [each.number for each in members if each.failure])
         # A disk that is back comes after the others: with a table that only it has, it would seem to have run apart.

@@ -168,7 +168,7 @@ class _Search:
             if paths and was_used_apart(table, record.number, self.labels[paths[0]].table):
                 raise ConfigError(
                     f"{paths[0]}: was used without the other disks, and they without it, so their data differs; "
-                    "remove either this disk or the others (docs/operate/disks.md)"
+                    "remove either this disk or the others (docs/operate/nodes-and-disks.md#add-or-drain-a-disk)"
                 )
             found |= {path: record.number for path in paths}
         return {found[path]: path for path in self.labels if path in found}

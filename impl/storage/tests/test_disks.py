@@ -1,4 +1,4 @@
-"""A node keeps the promises on each of its disks, whatever happens to its other disks (feature R3)."""
+"""A node keeps the promises on each of its disks, whatever happens to its other disks."""
 
 import asyncio
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The model of authorization for buckets and objects (docs/operate/access.md).
+"""The model of authorization for buckets and objects (docs/operate/security.md#accounts-and-keys).
 
 It covers policies, ACLs, object ownership and the public access block.
 """

@@ -1,4 +1,4 @@
-"""The model of authentication, and of what policies allow a principal (docs/operate/iam.md)."""
+"""The model of authentication, and of what policies allow a principal (docs/operate/security.md#users-and-roles)."""
 
 import hashlib
 from collections.abc import Mapping

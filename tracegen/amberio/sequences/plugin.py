@@ -1,4 +1,4 @@
-"""The plug-in that tests Amberio against its reference model (docs/verify/model.md).
+"""The plug-in that tests Amberio against its reference model (docs/internals/testing.md#the-reference-model).
 
 For example: `tracegen run --system amberio_model --backend process --seed 7`.
 """

@@ -8,7 +8,7 @@ Put the id of an event into the messages that its step sends, and let the receiv
 event. These links order the events of different nodes without clocks.
 
 An event is in the file when `emit` returns, so it survives `kill -9`. The file is not synced to the disk, so a power
-cut may lose its end. Amberio's docs/verify/emitters.md describes the format.
+cut may lose its end. Amberio's docs/verify/traces.md#add-an-emitter describes the format.
 """
 
 from __future__ import annotations

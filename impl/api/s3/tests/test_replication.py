@@ -89,7 +89,7 @@ async def listed(site: S3Rig, query: str = "") -> list[tuple[str, str]]:
 @given(st.lists(st.sampled_from(["PUT", "DELETE", "own", "restore"]), min_size=1, max_size=10), st.randoms())
 @example(["own", "PUT", "PUT", "DELETE", "restore", "PUT", "own"], random.Random(1))
 def test_version_ids_of_replicas_and_of_local_writes_never_collide(steps: list[str], rng: random.Random) -> None:
-    """A9: version numbers repeat, because the destination writes the same key and the source is restored."""
+    """Version numbers repeat, because the destination writes the same key and the source is restored."""
 
     async def check() -> None:
         await (sites := Sites()).open()

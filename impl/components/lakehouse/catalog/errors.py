@@ -94,7 +94,7 @@ class Forbidden(CatalogError):
     """A policy, a data filter or a quota does not allow this."""
 
     type, code, status = "ForbiddenException", "Forbidden", 403
-    remedy = "Ask the owner of the warehouse ([access to tables](../use/iceberg-access.md))."
+    remedy = "Ask the owner of the warehouse ([access to tables](../use/tables.md#roles-and-policies))."
 
 
 class NotInstalled(CatalogError):

@@ -1,4 +1,4 @@
-"""The Iceberg REST catalog (docs/use/iceberg.md), over `impl/components/lakehouse/catalog`.
+"""The Iceberg REST catalog (docs/use/tables.md), over `impl/components/lakehouse/catalog`.
 
 operations/   the handlers, each declared with its URL
 api.py        finds the handler of a request; `authentication.py` finds its sender

@@ -2,5 +2,5 @@
 
 From the bottom: `files` (the disk), `wal`, `pool` (pages in memory), `checkpoints`, `pager` (transactions and ARIES;
 spec/logtiering/Recovery.tla), `engine` (the multi-version index). All calls block, and belong on one thread.
-docs/reference/log-formats.md describes the bytes.
+docs/use/log-tier.md#stored-formats describes the bytes.
 """

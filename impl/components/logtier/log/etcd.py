@@ -6,7 +6,7 @@ however often and however late it arrives. A writer that got no response sends i
 the next batch in the log shows whether that is its own; if not, its own never will be appended.
 
 The batches also show which stripes were written since a proposal's `read_at`, so stripes need no keys, and an append is
-at most three operations. docs/reference/log-formats.md lists the keys.
+at most three operations. docs/use/log-tier.md#stored-formats lists the keys.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ CHUNK_BYTES: Final = 1280 * KIB
 PAGE_BATCHES: Final = 32
 """The number of batches that one request reads, chosen to keep the response below its limit of 4 MiB."""
 _NO_SPACE: Final = (
-    "run `etcdctl compact`, `defrag` and `alarm disarm`, or set log.etcd.maintain (docs/operate/log-tier.md#etcd)"
+    "run `etcdctl compact`, `defrag` and `alarm disarm`, or set log.etcd.maintain (docs/use/log-tier.md#etcd)"
 )
 _TOO_SLOW: Final = "the log in etcd could not be changed within log.timeout_s: etcd is slow, or other nodes came first"
 

@@ -224,7 +224,7 @@ class FileLog:
         try:
             contents = self._contents = self._contents or LogContents(self._files, self._segment_bytes)
         except Corrupt as error:
-            remedy = "see 'The log is lost or corrupt' in docs/operate/log-tier.md"
+            remedy = "see 'The log is lost or corrupt' in docs/use/log-tier.md"
             raise LogUnavailable(f"the log's files are corrupt: {error}; {remedy}") from None
         except OSError as error:
             raise LogUnavailable(f"the log's files cannot be used: {error}") from None

@@ -1,1 +1,1 @@
-"""The event notifications with which a shared origin reports changes (docs/operate/cache-events.md)."""
+"""The event notifications with which a shared origin reports changes (docs/operate/cache.md)."""

@@ -62,7 +62,6 @@ def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]
 def test_a_database_of_the_old_format_is_migrated_with_all_its_registers_and_a_whole_backup(
     tmp_path: Path, is_log_left: bool, number: int
 ) -> None:
-    """This test covers feature B7."""
     file = tmp_path / "registers.db"
     make_old(file, old_rows(number), number=number, is_log_left=is_log_left)
     connection = database.open_database(file)

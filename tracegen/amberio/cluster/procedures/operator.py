@@ -108,7 +108,7 @@ class Operator:
 
         return await retried(attempt, self._retry_for_s)
 
-    # -- nodes (restarts.md)
+    # -- nodes (deploy.md)
 
     async def stop(self, *nodes: str) -> None:
         """Stop these nodes concurrently with SIGTERM. Raise `BrokenPromise` unless each exits with code 0."""
@@ -172,7 +172,7 @@ class Operator:
         response = await send_once(self._cluster, node, "GET", HEALTH, None, {}, HEALTH_S)
         return response is not None and response.status == 200
 
-    # -- members and copies (membership.md)
+    # -- members and copies (nodes-and-disks.md)
 
     async def change_members(self, **change: Any) -> Any:
         """Begin a change of the cluster's nodes or replication, and return the server's plan without waiting for it.
@@ -228,7 +228,7 @@ class Operator:
             await self.poll("admin:GetNode", {"healing": Including({"is_running": False})}, node=node)
         await self.count_until({"examples": [], "short": 0, "trouble": ""}, repairs=True)
 
-    # -- disks (disks.md)
+    # -- disks (nodes-and-disks.md)
 
     async def drain_disk(self, node: str, number: int) -> None:
         """Begin to move all data off a disk."""
@@ -307,7 +307,7 @@ class Operator:
         is_gone = Satisfying("without the bucket", lambda found: all(each["bucket"] != bucket for each in found or ()))
         await eventually("the origins", partial(self.call, "admin:ListOrigins"), is_gone)
 
-    # -- the whole site (backup.md, recovery.md)
+    # -- the whole site (recovery.md, recovery.md)
 
     async def back_up(self) -> None:
         """Stop the cluster, copy all its disks, and start its members again."""

@@ -43,7 +43,7 @@ def corrupt_log(disk: SimDisk, seed: str) -> int:
     """Flip a bit in each SQLite write-ahead log that a killed node has left on a disk, and return their number.
 
     The bit is in the log's header or in its first frame. Corruption in the last two commits looks like a power cut
-    (docs/internals/bit-rot.md), so the frame is chosen only if the log has more than two commits.
+    (docs/internals/storage.md), so the frame is chosen only if the log has more than two commits.
     """
     draw = random.Random(seed)
     logs = [disk.open(name).content for name, content in disk.files(".db-wal") if len(content) >= LOG_HEADER_BYTES]
@@ -106,7 +106,7 @@ def flipped(found: bytes, draw: random.Random) -> bytes:
 # the traces, independently of the watermarks by which nodes detect it.
 
 YOUNG_MS: Final = 100
-"""The time before a node stops during which its writes may be rolled back undetected (docs/operate/backup.md)."""
+"""The time before a node stops during which its writes may be rolled back undetected (docs/operate/recovery.md)."""
 FORGOTTEN_MS: Final = 2_000
 """The time before a node stops during which it may learn other nodes' watermarks without persisting them."""
 

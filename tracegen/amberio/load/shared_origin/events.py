@@ -1,4 +1,4 @@
-"""Sends the event notifications of a shared origin to the buckets that cache it (docs/operate/cache-events.md).
+"""Sends the event notifications of a shared origin to the buckets that cache it (docs/operate/cache.md).
 
 Events may be lost, late, repeated, malformed or about other buckets. Each event that a bucket acknowledges is recorded
 in the history, and `checker/systems/amberio/shared_cache.py` checks that later responses reflect it.

@@ -1,4 +1,4 @@
-"""The model's rules for form uploads, CORS, websites (docs/use/website.md) and access logs."""
+"""The model's rules for form uploads, CORS, websites (docs/use/buckets.md#websites) and access logs."""
 
 from collections.abc import Sequence
 from typing import Final

@@ -1,4 +1,4 @@
-"""The model of authorization in the Iceberg catalog, and of its settings (docs/use/iceberg-access.md)."""
+"""The model of authorization in the Iceberg catalog, and of its settings (docs/use/tables.md#roles-and-policies)."""
 
 from dataclasses import dataclass, replace
 from typing import Any, Final

@@ -1,6 +1,6 @@
 """The model of which targets and origins must receive a change of an object.
 
-See docs/use/notifications.md and docs/use/replication.md.
+See docs/use/buckets.md#notifications and docs/use/buckets.md#replication-to-another-cluster.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""The model's rules for the gRPC API (docs/use/grpc.md).
+"""The model's rules for the gRPC API (docs/use/clients.md#grpc).
 
 Each call corresponds to an S3 request, so steps and responses use S3's names for parameters and fields.
 """

@@ -1,4 +1,4 @@
-"""The model's rules for namespaces, tables and views (docs/use/iceberg.md, and Iceberg's REST specification).
+"""The model's rules for namespaces, tables and views (docs/use/tables.md, and Iceberg's REST specification).
 
 The client reduces a table's metadata to the fields of `_shown`, and replaces each data file by its rows.
 """

@@ -1,4 +1,4 @@
-"""The model of S3 lifecycle rules (docs/use/lifecycle.md). A period of N days is rounded up to midnight."""
+"""The model of S3 lifecycle rules (docs/use/buckets.md). A period of N days is rounded up to midnight."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""The preview of lifecycle rules (docs/use/lifecycle.md): what the job's first pass would do on a later day."""
+"""The preview of lifecycle rules (docs/use/buckets.md): what the job's first pass would do on a later day."""
 
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""The model's rules for the native API (docs/reference/native-api.md).
+"""The model's rules for the native API (docs/reference/apis.md).
 
 Steps use S3's name for a parameter wherever S3 has an equivalent.
 """

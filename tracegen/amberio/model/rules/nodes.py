@@ -1,4 +1,4 @@
-"""The model's rules for managing and monitoring the cluster (docs/operate/admin.md, monitoring.md, nodes.md).
+"""The model's rules for managing and monitoring the cluster (docs/operate/admin.md).
 
 These rules predict only what holds during any fault. `sequences/actions/claims.py` checks the rest while no fault is in
 progress.

@@ -1,4 +1,4 @@
-"""The model's rules for configuration backups and site recovery (docs/operate/backup.md, recovery.md)."""
+"""The model's rules for configuration backups and site recovery (docs/operate/recovery.md#back-up, recovery.md)."""
 
 from dataclasses import replace
 from itertools import accumulate

@@ -1,4 +1,4 @@
-"""The model's rule for SelectObjectContent (docs/use/select.md).
+"""The model's rule for SelectObjectContent (docs/use/buckets.md#s3-select).
 
 The model parses neither SQL nor records. It knows the results of a few fixed queries on a few fixed bodies.
 """

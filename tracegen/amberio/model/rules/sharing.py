@@ -1,4 +1,4 @@
-"""The model's rules for Delta Sharing (docs/use/delta-sharing.md).
+"""The model's rules for Delta Sharing (docs/use/tables.md#delta-sharing).
 
 A recipient's step is authenticated by its parameter `token`, and the step's caller is ignored.
 """

@@ -1,4 +1,4 @@
-"""The model's rules for the default origin and the log tier (docs/operate/origins.md, log-tier.md)."""
+"""The model's rules for the default origin and the log tier (docs/operate/origins.md, docs/use/log-tier.md)."""
 
 from dataclasses import replace
 from typing import Final

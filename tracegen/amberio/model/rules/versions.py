@@ -188,7 +188,7 @@ def _encryption(request: Request, bucket: Bucket) -> Document:
     return {"ServerSideEncryption": kind, "SSEKMSKeyId": key_id or "alias/aws/s3"}
 
 
-# -- deleting, and object lock (docs/use/object-lock.md)
+# -- deleting, and object lock (docs/use/buckets.md#object-lock)
 
 
 def delete_current(request: Request, bucket: Bucket, key: str, kind: str = "ObjectRemoved") -> Version | None:

@@ -1,4 +1,4 @@
-"""Actions on the disks of a node that goes on serving (docs/operate/disks.md)."""
+"""Actions on the disks of a node that goes on serving (docs/operate/nodes-and-disks.md#add-or-drain-a-disk)."""
 
 import asyncio
 from typing import Final

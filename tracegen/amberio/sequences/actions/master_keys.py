@@ -1,4 +1,4 @@
-"""Operator actions on master keys, and checks of the cluster's reports on them (docs/operate/encryption.md)."""
+"""Operator actions on master keys, and checks of the cluster's reports on them (docs/operate/security.md)."""
 
 from collections.abc import Sequence
 

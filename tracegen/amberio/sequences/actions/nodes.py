@@ -1,4 +1,4 @@
-"""Actions on the machines of a cluster (docs/operate/restarts.md, backup.md, membership.md, erasure-coding.md)."""
+"""Actions on the machines of a cluster (docs/operate/deploy.md, recovery.md, nodes-and-disks.md)."""
 
 import asyncio
 from contextlib import suppress

@@ -25,7 +25,7 @@ OUTAGE_S: Final = 3.0
 EVICTED_S: Final = 1.5 * ORIGIN_REQUEST_S + 2
 """The time from an object's shipment to its origin until it is finalized and the evictor has made a pass."""
 _RUN: Final = re.compile(r"_amberio-log/.*-(\d+)-(\d+)-term-")
-"""The pattern for the origin's key of a run (a file of log entries); see docs/reference/log-formats.md.
+"""The pattern for the origin's key of a run (a file of log entries); see docs/use/log-tier.md#stored-formats.
 
 The groups are the sequence numbers of the first and last entry.
 """

@@ -1,4 +1,4 @@
-"""The client of health checks, metrics and the internal API (docs/operate/nodes.md)."""
+"""The client of health checks, metrics and the internal API (docs/operate/security.md#connections-between-nodes)."""
 
 from typing import Any, Final
 

@@ -1,4 +1,4 @@
-"""Incidents with clocks that are far off (docs/use/object-lock.md)."""
+"""Incidents with clocks that are far off (docs/use/buckets.md#object-lock)."""
 
 import asyncio
 from typing import Final

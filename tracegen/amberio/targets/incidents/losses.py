@@ -1,6 +1,6 @@
 """Incidents in which copies are corrupt, or every copy is lost.
 
-See docs/internals/bit-rot.md, docs/operate/erasure-coding.md.
+See docs/internals/storage.md#how-corruption-is-detected, docs/operate/nodes-and-disks.md#erasure-coding.
 """
 
 import asyncio

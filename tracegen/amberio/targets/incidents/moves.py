@@ -1,4 +1,4 @@
-"""Incidents that hold up a change of membership (docs/operate/membership.md)."""
+"""Incidents that hold up a change of membership (docs/operate/nodes-and-disks.md)."""
 
 import asyncio
 from dataclasses import replace

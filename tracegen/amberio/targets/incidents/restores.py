@@ -1,4 +1,4 @@
-"""Incidents after which a cluster starts from copies of its disks, or from empty ones (docs/operate/backup.md)."""
+"""Incidents after which a cluster starts from copies of its disks, or from empty ones (docs/operate/recovery.md)."""
 
 import asyncio
 from functools import partial

@@ -1,4 +1,4 @@
-"""Tests whether the real storage code keeps the promises of docs/internals/bit-rot.md when pages are corrupt.
+"""Tests whether the real storage code keeps the promises of docs/internals/storage.md when pages are corrupt.
 
 Simulated databases are tiny, and their pages have no checksums. Here a real one is filled, and a page of each kind is
 damaged in a copy of it. The store is started on each copy, used and restarted, and its results are compared.

@@ -101,7 +101,7 @@ def test_a_node_that_is_no_replica_reports_a_lost_disk_too(node: str, tmp_path: 
 
 
 def test_a_disk_is_not_rolled_back_to_a_copy_too_recent_to_detect(tmp_path: Path) -> None:
-    """docs/operate/backup.md states the minimum age."""
+    """docs/operate/recovery.md#back-up states the minimum age."""
     fresh = FaultSpec("disk_restored", at_s=1.0, for_s=0.1, target="n2")
     report = simulated(tmp_path / "run", fresh)
     assert len(report.inadequate) == 1 and report.problems == []

@@ -1,4 +1,4 @@
-"""O2: erasure coding under faults. The unmutated server passes, and TLC refuses its mutants."""
+"""Erasure coding under faults. The unmutated server passes, and TLC refuses its mutants."""
 
 import json
 import random

@@ -1,4 +1,4 @@
-"""Checks what docs/operate/membership.md promises: the placement of slots, dry runs, and the durability ledger.
+"""Checks what docs/operate/nodes-and-disks.md promises: the placement of slots, dry runs, and the durability ledger.
 
 A cluster that gets these wrong answers every client correctly, so no check of traces or histories notices it.
 """

@@ -1,1 +1,1 @@
-"""The model's rules for IAM and STS (IAM and STS API References; docs/operate/iam.md). Read `calls.py` first."""
+"""The model's rules for IAM and STS (IAM and STS API References; docs/operate/security.md). Read `calls.py` first."""

@@ -33,7 +33,7 @@ from tracegen.amberio.model.steps import ACCOUNTS, ROOT, Chosen, Document, Step
 SIMULATED_BYTES_MAX: Final = 1_000_000
 """The number of policy bytes to evaluate above which the server may refuse a policy simulation.
 
-The value is a little below the limit in docs/operate/iam.md, as the model only estimates the size of policies.
+The value is a little below the limit in docs/operate/security.md, as the model only estimates the size of policies.
 """
 NEVER_HELD: Final = ("MFADevices", "SSHPublicKeys", "ServiceSpecificCredentials", "SigningCertificates")
 
