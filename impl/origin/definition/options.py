@@ -2,7 +2,7 @@
 
 To add a setting, add a field to `Origin` (origin.py), and a field of the same name to `OriginOptions`. The API's
 schema, the options of `amberio origin attach`, `amberio origin change` and `amberio cache`, and the console's form
-all follow from that. Then use the setting. Its docstring is its `--help`.
+all follow from that. Then use the setting.
 """
 
 import posixpath
