@@ -14,7 +14,7 @@ MINUTES ?= $(if $(SINCE),5,60)
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder \
   $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model proof mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers bench-uplink containers week image dist docs reference fixtures formats lock clean
+.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model proof mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest figures bench bench-peers bench-uplink containers week image dist docs reference fixtures formats lock clean
 
 # These stamps make a second `make` cost nothing. The first stands for the packages of `pip install .`, and the second
 # for those that the tests need as well.
@@ -163,14 +163,26 @@ pyiceberg-suite: .venv/.ready  ## pyiceberg's own catalog tests, against a node
 
 ##@ Benchmarks
 
-bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; needs wrk)
+figures: .venv/.ready build/peers  ## measure all figures of docs/internals/performance.md, on an idle machine (30 minutes)
+	export PATH="$$PATH:$$PWD/build/peers/bin" AMBERIO_INSTALL=yes
+	ci/debian-packages wrk
+	$(BIN)/python -m ci.bench.server --seconds 1 --rounds 3 --chart build/performance.svg \
+	  $(addprefix --store ,minio one workers seaweedfs minio-3 three seaweedfs-3)
+	$(BIN)/python -m ci.bench.cache.peers --rows 'GET|Parquet|PUT' --columns 'nodes?$$|rclone|Seaweed'
+	$(BIN)/python -m ci.bench.cache.uplink --mbits 20
+	$(BIN)/python -m ci.bench.cache.jobs --columns 'shared|rclone'
+	PEERS=qemu-nbd SNAPSHOTS=0 ROUNDS=3 JOB_S=1 WRITE_THROUGH=1 $(BIN)/python -m ci.bench volumes
+	$(BIN)/python -m ci.bench nodes checker plain_tlc histories
+
+build/peers:
+	micromamba create --quiet --yes --prefix "$$PWD/$@" --channel conda-forge minio-server seaweedfs garage
+
+bench: .venv/.ready  ## run every benchmark in turn (hours; needs wrk); `python -m ci.bench NAME` runs one
 	$(BIN)/python -m ci.bench
 
-bench-peers: .venv/.ready  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW and Garage, from apt and micromamba (30 minutes)
+bench-peers: .venv/.ready build/peers  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW and Garage, from apt and micromamba (30 minutes)
 	ci/debian-packages wrk radosgw ceph-mon ceph-osd || true
 	export PATH="$$PATH:$$PWD/build/peers/bin"
-	test -d build/peers || micromamba create --quiet --yes --prefix "$$PWD/build/peers" --channel conda-forge \
-	  minio-server seaweedfs garage || true
 	$(BIN)/python -m ci.bench.server --chart build/performance.svg
 
 bench-uplink: .venv/.ready  ## real clients through the cache at 2, 20 and 200 Mbit/s, beside direct access and rclone (10 minutes)

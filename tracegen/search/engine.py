@@ -5,6 +5,7 @@ Each finding is on disk with its run as soon as it is found, so an interruption 
 
 import os
 import pkgutil
+import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -137,7 +138,7 @@ class Search:
 
         Args:
             shrinks: Whether to shrink the first run of each new finding afterwards. None lets the strategy decide.
-            notify: Receives a line for each new finding, and when shrinking begins.
+            notify: Receives a line for each new finding, and for each test that is shrunk.
             observe: Receives the outcome and the duration in seconds of each run.
         """
         report, began_s = self.report, time.monotonic()
@@ -148,16 +149,15 @@ class Search:
                     report.seconds, took_s = round(now_s - began_s, 1), now_s - self._begun_s.pop(name)
                     self._count(outcome, notify)
                     observe(outcome, took_s)
-                if report.new_findings and (self.strategy.shrinks if shrinks is None else shrinks):
-                    notify("shrinking the findings")
-                    self._shrink()
                 report.unfinished = ""
+                if self.strategy.shrinks if shrinks is None else shrinks:
+                    self._shrink(notify)
         except KeyboardInterrupt:
-            report.unfinished = INTERRUPTED
+            report.unfinished = report.unfinished and INTERRUPTED  # an interrupted shrinking leaves the whole tests
         except (HarnessError, OSError) as error:
             report.unfinished = f"the search ended early: {error}"
-        for name in self._begun_s:
-            self.strategy.discard(self._directory / name)
+        for run in filter(self.strategy.has_left, map(self._directory.joinpath, self._begun_s)):
+            shutil.rmtree(run, ignore_errors=True)
         summary = self.strategy.finish()
         report.details, report.gaps, report.change = summary.details, summary.gaps, summary.change
         report.write()
@@ -177,13 +177,13 @@ class Search:
 
     def _count(self, outcome: Outcome, notify: Notify) -> None:
         run = self._directory / outcome.name
-        is_example = self.report.add(outcome)
-        if self._keeps and outcome.result in ("accepted", "known"):
+        is_example, is_there = self.report.add(outcome), self.strategy.has_left(run)
+        if is_there and self._keeps and outcome.result in ("accepted", "known"):
             self.report.kept.append(outcome.name)
             if not is_example:
                 RunPaths(run).delete_data()
-        elif not is_example:
-            self.strategy.discard(run)
+        elif is_there and not is_example:
+            shutil.rmtree(run, ignore_errors=True)
         untested = [each for each in self.report.new_findings if not each.test and not each.no_test]
         for finding in untested:
             finding.no_test = "the search ended before it had written one"
@@ -197,11 +197,14 @@ class Search:
             self.report.write()
             notify(f"found in {run}: {finding.identity}")
 
-    def _shrink(self) -> None:
+    def _shrink(self, notify: Notify) -> None:
         """Shrink the findings on this machine, one at a time, because several may share a run or a test."""
         for finding in (each for each in self.report.new_findings if each.test):
             job = self.strategy.shrinking(self._directory / finding.kept[0], finding.identity, Path(finding.test))
-            for _, result in replace(self._workers, cluster=None).results([job] if job else []):
+            if not job:
+                continue
+            notify(f"shrinking {finding.test}; Ctrl-C keeps the test as it is")
+            for _, result in replace(self._workers, cluster=None).results([job]):
                 if isinstance(result, HarnessError):
                     finding.shrunk = f"not shrunk: {result}"
                 else:

@@ -185,7 +185,7 @@ class SearchReport(msgspec.Struct, kw_only=True):
             "search": f"{self.system}, first seed {self.first_seed}, {self.seconds:.0f} s, {self.cpu_s:.0f} s of CPU",
             "runs": _counts(self.results) + saved,
             "refused": ", ".join(_first(self.refused, LISTED_MAX)),
-            "faults": _counts(self.faults) or "none took effect",
+            "faults": _counts(self.faults) or ("none took effect" if self.faults else ""),
             "coverage": self._coverage_text(),
             "limits": "\n".join(self._limit_lines()),
             "change": "\n".join(_change_lines(self.change)) if self.change else "",

@@ -1,6 +1,5 @@
 """The interface between the search and whatever chooses its runs. `drawing.py` implements it for any plug-in."""
 
-import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
@@ -175,9 +174,9 @@ class Strategy(ABC):
             HarnessError: The search cannot go on. It ends without success, and reports the message.
         """
 
-    def discard(self, run: Path) -> None:
-        """Delete the directory that a job may have left, because the report does not refer to it."""
-        shutil.rmtree(run, ignore_errors=True)
+    def has_left(self, run: Path) -> bool:
+        """Return whether a job of this search has left the directory `run`, which the search may then delete."""
+        return run.exists()
 
     @abstractmethod
     def write_test(self, run: Path, identity: Identity, directory: Path) -> Path:

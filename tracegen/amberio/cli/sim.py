@@ -100,7 +100,7 @@ def sim_command(
     sweep = Sweep(cases, mutant or (), keeps_all=keep_all, ranks=bool(rank))
     search = Search(sweep, SearchSpace("amberio", cases[0].seed, keep=keep_all), runs, jobs=jobs, cluster=cluster)
     report = run_and_print(search, Limits(runs=len(sweep.cases)), shrink, as_json)
-    if rank and not report.unfinished:
+    if rank and not sweep.cases_left:
         rank.write_text("".join(f"{seed}\n" for seed in ranked(sweep.covered)))
     verdict = _on_mutant(report, as_json) if mutant else report.verdict()
     if junit:

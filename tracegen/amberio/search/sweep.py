@@ -9,6 +9,7 @@ from typing import Final
 
 from checker.verdict import Verdict, run_check
 from checker.verdict.identity import Identity
+from checker.verdict.scope import counted
 from tracegen.amberio.cluster.reached import Reached
 from tracegen.amberio.mutants.process import mutants_here
 from tracegen.amberio.search.coverage import features
@@ -16,7 +17,6 @@ from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.search.simulated import SimulatorStrategy
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import find_target
-from tracegen.backends.child import ChildDied
 from tracegen.core.errors import HarnessError
 from tracegen.search.strategy import Outcome, ShrunkTest, Summary
 from tracegen.search.workers import Job
@@ -56,30 +56,32 @@ class Sweep(SimulatorStrategy):
         self._runs = 0
         self._counts, self._injected, self._runs_with_action = Counter[str](), Counter[str](), Counter[str]()
 
+    @property
+    def cases_left(self) -> int:
+        """The number of cases that have no outcome yet."""
+        return len(self.cases) - self._runs
+
     def drawn_jobs(self) -> Iterator[Job[RunResult]]:
         return (Job(name, partial(_run, case, self._keeps_all)) for name, case in self.cases.items())
 
     def outcome(self, name: str, result: RunResult | HarnessError) -> Outcome:
         case = self.cases[name]
-        if isinstance(result, ChildDied):
-            result = self.result_of_death(case, result)
-        elif isinstance(result, HarnessError):
-            raise result  # this machine cannot run the target, so the other cases would fail as well
+        if isinstance(result, HarnessError):
+            raise result  # this machine cannot run the target, or has killed a worker; neither is a finding
         self._count(case, result)
         if result.is_crash:  # a bug of the harness is no finding about the server, and does not catch a mutant
             return Outcome(name, Verdict(checks=[run_check((), [result.headline, *result.found])]), cpu_s=result.cpu_s)
         self.remember(case, result)
         return Outcome(name, result.verdict, result.effective, result.cpu_s, may_be_inadequate=True)
 
-    def discard(self, run: Path) -> None:
-        if run.name in self._with_directory:  # any other directory of that name is from an earlier sweep
-            super().discard(run)
+    def has_left(self, run: Path) -> bool:
+        return run.name in self._with_directory  # any other directory of that name is from an earlier sweep
 
     def shrinking(self, run: Path, identity: Identity, test: Path) -> Job[ShrunkTest] | None:
         return super().shrinking(run, identity, test) if len(self._shrunk) < SHRUNK_MAX else None
 
     def shrink_command(self, run: Path, identity: Identity) -> str:
-        is_shrinkable = find_target(self.cases[run.name].target).generator and run.name in self._with_directory
+        is_shrinkable = find_target(self.cases[run.name].target).generator and self.has_left(run)
         return shlex.join(("tracegen", "shrink", str(run))) if is_shrinkable else ""
 
     def finish(self) -> Summary:
@@ -92,7 +94,8 @@ class Sweep(SimulatorStrategy):
                 if runs < RARE_SHARE * self._runs
             },
         }
-        return Summary({name: {**row} for name, row in rows.items() if any(row.values())})
+        gaps = [f"{counted(self.cases_left, 'run')} not made"] if self.cases_left else []
+        return Summary({name: {**row} for name, row in rows.items() if any(row.values())}, gaps)
 
     def _count(self, case: Case, result: RunResult) -> None:
         self._runs += 1

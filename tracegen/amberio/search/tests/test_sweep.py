@@ -1,6 +1,7 @@
 """`tracegen sim`: its findings, the runs that it keeps, its output and its exit codes."""
 
 import json
+import signal
 import subprocess
 import sys
 import time
@@ -82,7 +83,7 @@ def test_a_caught_mutant_exits_with_0_and_leaves_its_run_and_a_shrunk_test(tmp_p
         ((PASSES, INADEQUATE), 0, 1),
         ((INADEQUATE, INADEQUATE), 2, 2),
         ((PASSES, FAILS), 1, 0),
-        ((PASSES, ChildDied("the worker has died")), 1, 0),
+        ((PASSES, ChildDied("the worker has died")), 2, 2),
         ((PASSES, CRASHES), 2, 2),
         ((FAILS, CRASHES), 1, 2),
         ((PASSES, HarnessError("FUSE is missing")), 2, 2),
@@ -110,6 +111,26 @@ def test_a_seed_that_passes_now_leaves_the_failing_run_of_an_earlier_sweep(tmp_p
         script(result)
         invoke("--seeds", "1", "--runs", str(tmp_path), "--no-shrink")
     assert (tmp_path / "cluster-1").exists()
+
+
+def test_a_run_without_a_directory_is_not_reported_as_kept(tmp_path: Path, script: Script) -> None:
+    script(PASSES)
+    assert json.loads(invoke("--seeds", "1", "--runs", str(tmp_path), "--keep-all", "--json")[1])["kept"] == []
+
+
+def test_a_sweep_that_gives_up_counts_the_seeds_left_and_ranks_none(tmp_path: Path, script: Script) -> None:
+    script(*9 * [CRASHES])
+    (ranking := tmp_path / "best.txt").write_text("7\n")
+    code, text, _ = invoke("--seeds", "1..9", "--runs", str(tmp_path), "--rank", str(ranking))
+    assert (code, ranking.read_text()) == (2, "7\n") and "6 runs not made" in text
+
+
+def test_a_mutant_stays_caught_if_the_shrinking_is_interrupted(
+    tmp_path: Path, script: Script, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    script(FAILS)
+    monkeypatch.setattr(Sweep, "shrinking", lambda *_: signal.raise_signal(signal.SIGINT))
+    assert invoke("--seeds", "1", "--runs", str(tmp_path), "--mutant", "quorum-of-one")[0] == 0
 
 
 def test_two_scenarios_that_would_share_a_directory_are_refused() -> None:
