@@ -43,6 +43,9 @@ def test_a_user_is_set_up_explained_and_removed_as_the_manual_says(
     lines = re.findall("(?m)^amberio (.*)", EXAMPLE)
     ann = Caller(nodes, [run(operator, f"{line} --json") for line in lines][-1])
     ann.s3.put_object(Bucket="homes", Key="ann/notes")
+    assert ann.s3.list_objects_v2(Bucket="homes", Prefix="ann/")["KeyCount"] == 1
+    with pytest.raises(ClientError, match="AccessDenied"):
+        ann.s3.list_objects_v2(Bucket="homes")
     with pytest.raises(ClientError) as denied:
         ann.s3.put_object(Bucket="homes", Key="bob/notes")
     assert "no identity-based policy allows it" in run(operator, f"iam explain '{denied.value}'")
