@@ -69,7 +69,7 @@ def model_command(
     workers: Workers = None,
     timeout_s: Timeout = 900.0,
     record: Annotated[
-        bool, typer.Option("--record", help="Record each long model that holds in long-runs.csv and RESULTS.md.")
+        bool, typer.Option("--record", help="Record each model that holds in long-runs.csv and RESULTS.md.")
     ] = False,
     itf: Annotated[
         Path | None,

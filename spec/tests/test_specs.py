@@ -1,4 +1,8 @@
-"""Our own specs: TLC checks each bounded model and refutes each spec mutant, and no record of a long model is stale."""
+"""Our own specs: TLC checks each bounded model and refutes each spec mutant, and no record of a model is stale.
+
+A model gives the same result until its text changes. So the gate repeats only the smallest model of each spec, and
+requires a current record of every model.
+"""
 
 from typing import Final
 
@@ -15,13 +19,17 @@ IN_THE_GATE: Final = (REGISTER.mutants[0], SUITES["tiering"].mutants[0])
 TIMEOUT_S: Final = 6 * 3600.0
 
 
+def is_in_the_gate(bounded: model.BoundedModel, suite: model.Suite) -> bool:
+    return bounded not in suite.long_models and bounded == min(suite.models, key=lambda each: each.states or 0)
+
+
 @pytest.mark.parametrize(
     "bounded",
     [
         pytest.param(
             bounded,
             id=f"{spec}-{bounded.name}",
-            marks=pytest.mark.deep if bounded in suite.long_models else pytest.mark.gate,
+            marks=pytest.mark.gate if is_in_the_gate(bounded, suite) else pytest.mark.deep,
         )
         for spec, suite in SUITES.items()
         for bounded in suite.models
@@ -51,9 +59,9 @@ def test_a_spec_mutant_is_refuted(suite: model.Suite, mutant: model.SpecMutant) 
 
 
 @pytest.mark.parametrize("spec", SUITES)
-def test_each_long_model_has_a_recorded_run_that_is_not_stale(spec: str) -> None:
+def test_each_model_has_a_recorded_run_that_is_not_stale(spec: str) -> None:
     runs = results.read_runs(SPECS)
-    stale = [f"--only {each.name}" for each in SUITES[spec].long_models if not results.current_run(runs, spec, each)]
+    stale = [f"--only {each.name}" for each in SUITES[spec].models if not results.current_run(runs, spec, each)]
     assert not stale, f"run: checker model --spec {spec} --record --timeout {TIMEOUT_S:.0f} {' '.join(stale)}"
 
 

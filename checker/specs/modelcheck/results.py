@@ -1,7 +1,7 @@
-"""Records the runs of models that take too long to repeat for each change, and writes RESULTS.md.
+"""Records the runs of models, so that only a changed model must be checked again, and writes RESULTS.md.
 
-`<specs>/long-runs.csv` has one row for each long model that held. The row has a digest of what TLC read, so it is stale
-once that changes. Small models and spec mutants leave no record: they are checked again instead.
+`<specs>/long-runs.csv` has one row for each model that held. The row has a digest of what TLC read, so it is stale
+once that changes. Spec mutants leave no record.
 """
 
 import csv
@@ -30,7 +30,7 @@ _THEOREM = re.compile(r"^THEOREM (\w+) ==\s*(\w+(?: \\/ \w+)*) =>\s*(.+?)(?=\n\s
 
 
 class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A row of long-runs.csv: the record of a complete search of a large model that found no violation.
+    """A row of long-runs.csv: the record of a complete search of a model that found no violation.
 
     `digest` identifies the text of the model at that time, and `tlc` is TLC's version.
     """
@@ -78,7 +78,7 @@ def current_run(runs: Iterable[LongRun], spec: str, model: BoundedModel) -> Long
 
 
 class LongRunRecorder:
-    """A writer that records the results of a spec's long-running models in long-runs.csv and RESULTS.md.
+    """A writer that records the results of a spec's models in long-runs.csv and RESULTS.md.
 
     Create the recorder before TLC starts. The constructor takes a digest of each model, to detect edits during the
     search.
@@ -89,13 +89,13 @@ class LongRunRecorder:
         self._specs = specs
         self._spec = spec
         self._suite = suite
-        self._digests = {model.name: digest(model) for model in suite.long_models}
+        self._digests = {model.name: digest(model) for model in suite.models}
 
     def record(self, result: ModelResult) -> None:
-        """Record the result of a long-running model in long-runs.csv, and regenerate RESULTS.md.
+        """Record the result of a model in long-runs.csv, and regenerate RESULTS.md.
 
         The model's row is replaced if the model has passed, and deleted if it has failed. Rows of models that no longer
-        exist are deleted too. Nothing changes if the model is small or the search did not finish.
+        exist are deleted too. Nothing changes if the search did not finish.
 
         Raises:
             CannotCheck: The model was edited after this recorder was created.
@@ -199,16 +199,15 @@ def _page(suites: Mapping[str, Suite], runs: Sequence[LongRun]) -> Iterator[str]
     yield "# Models and their results\n"
     yield f"This page is generated from the specs and from [`{LONG_RUNS}`]({LONG_RUNS}).\n"
     yield "`checker model --spec SPEC --only NAME` checks a model or a spec mutant. A model passes if everything holds"
-    yield "and TLC finds exactly the number of states below. Small models and spec mutants are quick to check again,"
-    yield "and leave no record. `--record` records the run of a long model, which counts until its modules or"
-    yield "configuration change."
+    yield "and TLC finds exactly the number of states below. `--record` records the run of a model, which counts until"
+    yield "its modules or configuration change. Spec mutants leave no record."
     for spec, suite in suites.items():
         yield f"\n## {spec.capitalize()}"
         yield from _promises(suite)
         yield "\n| model | what happens | distinct states | recorded run |"
         yield "|---|---|--:|---|"
         for model in suite.models:
-            run = _describe(current_run(runs, spec, model)) if model in suite.long_models else "(small)"
+            run = _describe(current_run(runs, spec, model))
             yield f"| {model.name} | {model.description} | {model.states or 0:,} | {run} |"
         yield "\n| spec mutant | why it must fail | in the model | breaks |"
         yield "|---|---|---|---|"

@@ -41,10 +41,10 @@ def is_current(specs: Path) -> bool:
     return results.current_run(results.read_runs(specs), "counter", deep) is not None
 
 
-def test_only_a_long_model_leaves_a_row_and_the_page_shows_it(specs: Path) -> None:
+def test_each_model_leaves_a_row_and_the_page_shows_it(specs: Path) -> None:
     assert run_command(specs, "--deep", "--record")[0] == 0
-    (run,) = results.read_runs(specs)
-    assert (run.model, run.distinct_states) == ("deep", 4) and run.tlc[0].isdigit()
+    run, small = results.read_runs(specs)
+    assert (run.model, run.distinct_states, small.model) == ("deep", 4, "small") and run.tlc[0].isdigit()
     page = (specs / "RESULTS.md").read_text()
     assert "| It never passes the top | `Small` | small, deep | 1 |" in page
     assert f"| deep | Counts to three. | 4 | holds: {run.day}" in page
