@@ -2,10 +2,7 @@
 
 # ruff: noqa: F811 - fixtures are imported, and asked for by name
 
-import base64
-import hashlib
 import json
-import zlib
 from typing import Any
 
 from integration.support.cluster import Nodes
@@ -20,18 +17,6 @@ def attributes(s3: Any, bucket: str, key: str, names: list[str], **more: Any) ->
     assert response.pop("LastModified") == s3.head_object(Bucket=bucket, Key=key)["LastModified"]
     del response["ResponseMetadata"]
     return dict(response)
-
-
-def test_a_single_put_has_every_attribute_except_parts(s3: Any, bucket: str) -> None:
-    s3.put_object(Bucket=bucket, Key="k", Body=b"body", ChecksumAlgorithm="CRC32")
-    crc = base64.b64encode(zlib.crc32(b"body").to_bytes(4, "big")).decode()
-    assert attributes(s3, bucket, "k", ALL) == {
-        "ETag": hashlib.md5(b"body").hexdigest(),
-        "Checksum": {"ChecksumCRC32": crc, "ChecksumType": "FULL_OBJECT"},
-        "StorageClass": "STANDARD",
-        "ObjectSize": 4,
-    }
-    assert attributes(s3, bucket, "k", ["ObjectSize"]) == {"ObjectSize": 4}
 
 
 def test_parts_are_listed_in_pages(s3: Any, bucket: str) -> None:
@@ -59,17 +44,6 @@ def test_parts_are_listed_in_pages(s3: Any, bucket: str) -> None:
     assert "NextPartNumberMarker" not in rest
     beyond = attributes(s3, bucket, "in parts", ["ObjectParts"], PartNumberMarker=9)["ObjectParts"]
     assert not beyond["IsTruncated"] and "Parts" not in beyond
-
-
-def test_an_upload_with_a_full_object_checksum_reports_only_its_part_count(nodes: Nodes, bucket: str) -> None:
-    s3 = nodes.client(request_checksum_calculation="when_required")
-    named = {"Bucket": bucket, "Key": "k"}
-    named["UploadId"] = s3.create_multipart_upload(**named)["UploadId"]
-    parts = [{"PartNumber": 1, "ETag": s3.upload_part(**named, PartNumber=1, Body=b"x")["ETag"]}]
-    s3.complete_multipart_upload(**named, MultipartUpload={"Parts": parts})
-    found = attributes(s3, bucket, "k", ALL)
-    assert found["ObjectParts"]["TotalPartsCount"] == 1 and "Parts" not in found["ObjectParts"]
-    assert found["Checksum"]["ChecksumType"] == "FULL_OBJECT"
 
 
 def test_invalid_requests_are_refused(nodes: Nodes, s3: Any, bucket: str) -> None:

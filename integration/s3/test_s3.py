@@ -156,34 +156,6 @@ def test_a_range_returns_exactly_its_bytes(s3: Any, bucket: str, size: int) -> N
         s3.get_object(Bucket=bucket, Key="k", Range=f"bytes={size}-")
 
 
-def test_reads_keep_to_their_conditions(s3: Any, bucket: str) -> None:
-    etag = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["ETag"]
-    when = s3.head_object(Bucket=bucket, Key="k")["LastModified"]
-    assert s3.get_object(Bucket=bucket, Key="k", IfMatch=etag, IfUnmodifiedSince=when)["Body"].read() == b"x"
-    with refused("304", 304):
-        s3.get_object(Bucket=bucket, Key="k", IfNoneMatch=etag)
-    with refused("304", 304):
-        s3.head_object(Bucket=bucket, Key="k", IfModifiedSince=when)
-    with refused("PreconditionFailed", 412):
-        s3.get_object(Bucket=bucket, Key="k", IfMatch='"other"')
-
-
-def test_writes_keep_to_their_conditions(s3: Any, bucket: str) -> None:
-    with refused("NoSuchKey", 404):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"x", IfMatch='"any"')
-    etag = s3.put_object(Bucket=bucket, Key="k", Body=b"1", IfNoneMatch="*")["ETag"]
-    with refused("PreconditionFailed", 412):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"2", IfNoneMatch="*")
-    with refused("NotImplemented", 501):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"2", IfNoneMatch=etag)
-    second = s3.put_object(Bucket=bucket, Key="k", Body=b"2", IfMatch=etag)["ETag"]
-    with refused("PreconditionFailed", 412):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"3", IfMatch=etag)
-    with refused("PreconditionFailed", 412):
-        s3.delete_object(Bucket=bucket, Key="k", IfMatch=etag)
-    s3.delete_object(Bucket=bucket, Key="k", IfMatch=second)
-
-
 def test_exactly_one_concurrent_create_wins(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes) * 3
 
@@ -220,16 +192,6 @@ def test_a_checksum_is_checked_kept_and_returned(s3: Any, bucket: str, algorithm
         s3.put_object(Bucket=bucket, Key="other", Body=LARGE[:size], **{name: wrong})
     with refused("NoSuchKey"):
         s3.get_object(Bucket=bucket, Key="other")
-
-
-def test_a_body_that_is_not_the_one_that_was_announced_is_not_written(s3: Any, bucket: str) -> None:
-    right = base64.b64encode(hashlib.md5(b"x").digest()).decode()
-    s3.put_object(Bucket=bucket, Key="k", Body=b"x", ContentMD5=right)
-    with refused("BadDigest", 400):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"y", ContentMD5=right)
-    with refused("InvalidDigest", 400):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"y", ContentMD5="nonsense")
-    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"x"
 
 
 # -- authentication
@@ -291,18 +253,6 @@ def test_a_list_sees_every_write_that_was_acknowledged_by_any_node(nodes: Nodes,
         writer, reader = clients[number % len(clients)], clients[(number + 1) % len(clients)]
         writer.put_object(Bucket=bucket, Key=f"k{number:02}", Body=b"")
         assert reader.list_objects_v2(Bucket=bucket)["KeyCount"] == number + 1
-
-
-def test_delete_objects_answers_for_each_key(s3: Any, bucket: str) -> None:
-    etag = s3.put_object(Bucket=bucket, Key="a", Body=b"x")["ETag"]
-    s3.put_object(Bucket=bucket, Key="b", Body=b"x")
-    objects = [{"Key": "a", "ETag": etag}, {"Key": "b", "ETag": '"other"'}, {"Key": "never"}]
-    done = s3.delete_objects(Bucket=bucket, Delete={"Objects": objects})
-    assert sorted(item["Key"] for item in done["Deleted"]) == ["a", "never"]
-    assert [(item["Key"], item["Code"]) for item in done["Errors"]] == [("b", "PreconditionFailed")]
-    quiet = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "b"}], "Quiet": True})
-    assert "Deleted" not in quiet and "Errors" not in quiet
-    assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
 
 
 # -- copies

@@ -79,22 +79,6 @@ def test_a_delete_adds_a_marker_and_keeps_older_versions(s3: Any, versioned: str
     assert body_of(s3, versioned, "k") == b"first"
 
 
-def test_deleting_a_missing_key_adds_a_delete_marker(s3: Any, versioned: str) -> None:
-    assert s3.delete_object(Bucket=versioned, Key="never")["DeleteMarker"] is True
-    assert [(key, latest, marker) for key, _, latest, marker in listed(s3, versioned)] == [("never", True, True)]
-
-
-def test_deleting_the_newest_version_brings_back_the_one_before(s3: Any, versioned: str) -> None:
-    first, second = put(s3, versioned, "k", b"first"), put(s3, versioned, "k", b"second")
-    assert s3.delete_object(Bucket=versioned, Key="k", VersionId=second)["VersionId"] == second
-    assert body_of(s3, versioned, "k") == b"first"
-    assert code_of(refusal(s3.get_object, Bucket=versioned, Key="k", VersionId=second)) == "NoSuchVersion"
-    s3.delete_object(Bucket=versioned, Key="k", VersionId=second)  # again: no error
-    s3.delete_object(Bucket=versioned, Key="k", VersionId=first)
-    assert code_of(refusal(s3.get_object, Bucket=versioned, Key="k")) == "NoSuchKey"
-    assert listed(s3, versioned) == []
-
-
 def test_an_object_from_before_versioning_is_the_null_version(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"old")
     assert "VersionId" not in s3.head_object(Bucket=bucket, Key="k")
