@@ -163,16 +163,15 @@ pyiceberg-suite: .venv/.ready  ## pyiceberg's own catalog tests, against a node
 
 ##@ Benchmarks
 
-figures: .venv/.ready build/peers  ## measure all figures of docs/internals/performance.md, on an idle machine (30 minutes)
+figures: .venv/.ready build/peers  ## measure the times in docs/internals/performance.md, on an idle machine (20 minutes)
 	export PATH="$$PATH:$$PWD/build/peers/bin" AMBERIO_INSTALL=yes
 	ci/debian-packages wrk
 	$(BIN)/python -m ci.bench.server --seconds 1 --rounds 3 --chart build/performance.svg \
-	  $(addprefix --store ,minio one workers seaweedfs minio-3 three seaweedfs-3)
-	$(BIN)/python -m ci.bench.cache.peers --rows 'GET|Parquet|PUT' --columns 'nodes?$$|rclone|Seaweed'
-	$(BIN)/python -m ci.bench.cache.uplink --mbits 20
-	$(BIN)/python -m ci.bench.cache.jobs --columns 'shared|rclone'
-	PEERS=qemu-nbd SNAPSHOTS=0 ROUNDS=3 JOB_S=1 WRITE_THROUGH=1 $(BIN)/python -m ci.bench volumes
-	$(BIN)/python -m ci.bench nodes checker plain_tlc histories
+	  $(addprefix --store ,minio one workers minio-3 three)
+	$(BIN)/python -m ci.bench.cache.peers --rows 'GET|Parquet' --columns 'nodes?$$|rclone|Seaweed'
+	$(BIN)/python -m ci.bench.checking.checker --events 10000 --events 100000
+	$(BIN)/python -m ci.bench.checking.plain_tlc --repeat 1
+	$(BIN)/python -m ci.bench.cache.uplink --mbits 20 --jobs sync --seconds 10
 
 build/peers:
 	micromamba create --quiet --yes --prefix "$$PWD/$@" --channel conda-forge minio-server seaweedfs garage

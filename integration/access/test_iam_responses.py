@@ -103,6 +103,7 @@ def differences(ours: Any, theirs: Any, at: str) -> Iterator[str]:
         yield f"{at}: {ours!r}, not {theirs!r}"
 
 
+@pytest.mark.deep
 def test_every_action_is_answered_as_aws_describes_it_or_refused(tmp_path: Path) -> None:
     from moto import mock_aws  # late: it takes a second
 

@@ -257,6 +257,7 @@ def test_an_object_that_a_browser_might_run_is_served_in_a_sandbox(nodes: Nodes,
     assert "content-security-policy" not in nodes.request("GET /pages/b").headers
 
 
+@pytest.mark.deep
 def test_a_node_imports_no_command_and_no_template_engine() -> None:
     code = "import sys, impl.server.command_line as line; line.commands('start'); print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()

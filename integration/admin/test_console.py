@@ -72,6 +72,7 @@ def console(tab: Any, nodes: Nodes) -> Iterator[Console]:
     assert console.errors == []
 
 
+@pytest.mark.deep
 def test_the_secret_is_neither_sent_nor_kept_and_nothing_comes_from_elsewhere(console: Console) -> None:
     sent: list[Any] = []
     console.page.on("request", lambda request: sent.append(request))
@@ -94,6 +95,7 @@ def test_the_consoles_hmac_is_that_of_python_at_all_lengths_around_a_block(conso
     assert console.page.evaluate(script, texts) == [hmac.digest(*[text.encode()] * 2, "sha256").hex() for text in texts]
 
 
+@pytest.mark.deep
 def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, nodes: Nodes) -> None:
     nodes.json("catalog", "namespaces", "create", "lakehouse.sales.eu")
     table = b'{"name": "orders", "schema": {"type": "struct", "fields": [{"id": 1, "name": "price", "type": "long"}]}}'
@@ -190,6 +192,7 @@ def attach(console: Console, bucket: Attached, **more: str) -> None:
     console.submit("Attach bucket", **place, **key, **more)
 
 
+@pytest.mark.deep
 def test_files_are_uploaded_previewed_shared_deleted_and_restored(
     console: Console, nodes: Nodes, tmp_path: Path
 ) -> None:
@@ -295,6 +298,7 @@ def test_a_user_whose_policy_names_one_bucket_sees_only_that(console: Console) -
     console.sees("No users yet")
 
 
+@pytest.mark.deep
 def test_a_lifecycle_rule_is_previewed_and_enabled_and_the_others_stay_as_they_are(console: Console, s3: Any) -> None:
     tags = [{"Key": "a", "Value": "007"}, {"Key": "b", "Value": "true"}]
     old = {"NoncurrentVersionExpiration": {"NoncurrentDays": 3, "NewerNoncurrentVersions": 2}}
@@ -326,6 +330,7 @@ def test_a_lifecycle_rule_is_previewed_and_enabled_and_the_others_stay_as_they_a
     assert "Expiration" not in s3.head_object(Bucket="photos", Key="2026/notes.txt")
 
 
+@pytest.mark.deep
 def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypted(console: Console, s3: Any) -> None:
     s3.create_bucket(Bucket="vault")
     console.sign_in("objects#bucket=vault")
@@ -349,6 +354,7 @@ def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypte
     console.sees("SSE-KMS, key alias/default")
 
 
+@pytest.mark.deep
 def test_a_trusted_user_can_assume_a_role_until_it_is_deleted(console: Console, nodes: Nodes) -> None:
     dave = nodes.user("dave", ["s3:GetObject"], ["*"])
     console.sign_in("roles")
@@ -363,6 +369,7 @@ def test_a_trusted_user_can_assume_a_role_until_it_is_deleted(console: Console, 
     nodes.json("iam", "users", "delete", "dave", "--force")
 
 
+@pytest.mark.deep
 def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console, nodes: Nodes) -> None:
     console.sign_in("tenants")
     console.submit("Create tenant", Name="acme")

@@ -190,6 +190,7 @@ def test_destroyed_data_is_reported(nodes: Everything, case: Case) -> None:
         nodes.json("cluster", "heal")
 
 
+@pytest.mark.deep
 def test_the_loss_of_any_file_that_a_table_needs_is_reported(tmp_path: Path) -> None:
     with running(node := Nodes(tmp_path, 1, preset=presets.CLOSED, replication={"total_slots": 4})):
 
@@ -257,6 +258,7 @@ def test_a_prefix_is_no_object_and_is_not_called_safe(nodes: Everything) -> None
     assert {nodes.amberio("durability", path).code for path in ("plain/", "nothing/", "logged/nothing", "")} == {2}
 
 
+@pytest.mark.deep
 def test_heal_ships_what_the_origin_has_lost_and_a_loss_degrades_the_cluster(nodes: Everything) -> None:
     marker = random.randbytes(16).hex().encode()
     small(nodes, "plain/archived-again", marker)

@@ -98,7 +98,7 @@ def test_three_nodes_report_one_that_dies_and_end_together(tmp_path: Path, shell
         other_server.shutdown()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_nodes_end_with_the_process_that_started_them_however_it_ends(tmp_path: Path) -> None:
     with quickstart(tmp_path / "data", "--nodes", "2") as cluster:
         cluster.wait_until_printed("curl")

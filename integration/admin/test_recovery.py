@@ -78,6 +78,7 @@ KEYS = st.lists(SEGMENTS, min_size=1, max_size=4).map("/".join).filter(bool)
 numbers = itertools.count()
 
 
+@pytest.mark.deep
 @settings(max_examples=15, deadline=None)
 @given(KEYS)
 @example("a//b")
@@ -170,6 +171,7 @@ def test_a_log_that_is_given_up_keeps_keys_and_owners_until_it_is_forgotten(tmp_
         nodes.json("encryption", "rotate")
 
 
+@pytest.mark.deep
 def test_after_a_rotation_neither_the_longest_key_nor_the_origin_needs_the_old_key(tmp_path: Path) -> None:
     nodes, longest = site(tmp_path), "k" * 1024
     with running(nodes):
@@ -191,6 +193,7 @@ def test_after_a_rotation_neither_the_longest_key_nor_the_origin_needs_the_old_k
         assert nodes.read("secrets/imported") == BODY
 
 
+@pytest.mark.deep
 def test_an_import_grants_nothing_by_tags_or_owners_that_the_origin_lacks(tmp_path: Path) -> None:
     nodes, backup = site(tmp_path), tmp_path / "backup.json"
     reads = {"Principal": "*", "Action": "s3:GetObject", "Resource": f"{S3}tagged/*"}

@@ -132,6 +132,7 @@ def test_a_port_in_use_is_named_with_what_to_do(tmp_path: Path) -> None:
     assert f"127.0.0.1:{nodes.ports['n1']} is in use" in ended.stderr
 
 
+@pytest.mark.deep
 def test_a_data_directory_in_use_is_named_with_its_process(nodes: Nodes, tmp_path: Path) -> None:
     second = Nodes(tmp_path, 1, disks={"n1": nodes.disk("n1")})
     ended = start(second, "n1")
@@ -139,6 +140,7 @@ def test_a_data_directory_in_use_is_named_with_its_process(nodes: Nodes, tmp_pat
     assert f"process {nodes.pid('n1')} uses this data directory" in ended.stderr
 
 
+@pytest.mark.deep
 def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_space(
     tmp_path: Path, small_disk: Path
 ) -> None:
@@ -198,6 +200,7 @@ def test_a_retry_is_answered_though_the_disk_has_filled_up_since(
             assert (again.status, again.json["idempotent_replay"]) == (200, True)
 
 
+@pytest.mark.deep
 def test_a_full_disk_refuses_writes_and_keeps_everything_it_acknowledged(tmp_path: Path, small_disk: Path) -> None:
     with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"})) as nodes:
         acknowledged = {}

@@ -193,6 +193,7 @@ def test_nested_json_is_refused_past_the_limit_and_gives_no_500_below_it(node: C
         assert reply.status == 400 and (levels < BODY_NESTING_MAX or b"nested too deeply" in reply.body), reply
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("interface", ["others", "s3", "iam", "delta_sharing", "iceberg", "admin"])
 def test_each_text_of_an_http_interface_costs_linear_work(node: CountedNode, plan: Plan, interface: str) -> None:
     failures: list[str] = []

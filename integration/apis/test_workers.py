@@ -246,6 +246,7 @@ def test_dead_workers_are_restarted_and_the_node_serves_meanwhile(nodes: Nodes, 
     assert_moved(nodes.scrape(), metrics.HTTP_WORKER_CPU_SECONDS, metrics.HTTP_FORWARDED)
 
 
+@pytest.mark.deep
 def test_a_stop_waits_for_the_requests_of_workers_and_their_number_may_change(tmp_path: Path) -> None:
     with running(with_workers(tmp_path)) as nodes, closing(Connection(nodes)) as client:
         workers = wait_for_workers(nodes)

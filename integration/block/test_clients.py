@@ -15,6 +15,7 @@ from integration.support.packages import need, unpacked
 pytestmark = pytest.mark.clients
 
 
+@pytest.mark.deep
 def test_libnbd_uses_every_command_and_both_kinds_of_block_status(nodes: BlockNodes) -> None:
     need("nbdsh=python3-libnbd")
     nodes.do("volumes create api 1T")
@@ -30,6 +31,7 @@ def test_libnbd_uses_every_command_and_both_kinds_of_block_status(nodes: BlockNo
     assert export["export-size"] == 1 << 40 and all(export[key] for key in export if key.startswith("can_"))
 
 
+@pytest.mark.deep
 def test_an_ext4_image_survives_its_gateway_and_is_whole_in_a_flattened_clone(
     nodes: BlockNodes, tmp_path: Path
 ) -> None:
@@ -69,6 +71,7 @@ def test_fio_verifies_its_random_writes_after_all_nodes_were_killed(nodes: Block
     assert "READ:" in run(*job.split(), f"--uri={nodes.nbd('fio', 'n2')}", "--verify_only")
 
 
+@pytest.mark.deep
 def test_images_and_incremental_backups_come_back_as_they_were(nodes: BlockNodes, tmp_path: Path) -> None:
     image = tmp_path / "image"
     image.write_bytes(random.randbytes(MIB) + bytes(5 * MIB) + random.randbytes(700))
@@ -115,6 +118,7 @@ def test_limits_show_in_statistics_and_metrics(nodes: BlockNodes) -> None:
     )
 
 
+@pytest.mark.deep
 def test_qemu_is_redirected_to_the_holder_and_writes_an_image_by_iscsi(
     nodes: BlockNodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -72,6 +72,7 @@ def test_chap_authenticates_both_ways_and_discovery_shows_only_ones_own(node: Bl
     assert ["alices" in run("iscsi-ls", portal) for portal in portals] == [True, False]
 
 
+@pytest.mark.deep
 def test_libiscsis_conformance_suite_passes(node: BlockNodes) -> None:
     node.do("volumes create suite 1G")
     url = node.iscsi("suite", login=ALICE)

@@ -16,6 +16,7 @@ from integration.support.presets import ADMINISTERED
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": MIB}})) as node:
         bucket = attached(node, moto, ttl_s=0.001, serves_stale=True)
@@ -48,6 +49,7 @@ def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document
             jsonschema.validate(found, schema | {"components": document["components"]})
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_a_read_is_a_hit_unless_it_needs_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
     bucket, sizes = attached(nodes, moto, mode=mode), {"warmed": MIB, "small": 100, "large": 9 * MIB}

@@ -17,6 +17,7 @@ from integration.support.presets import ADMINISTERED
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_the_status_and_the_metrics_say_what_the_loss_of_the_site_would_cost(moto: Moto, tmp_path: Path) -> None:
     often = {"recovery": {"every_s": 0.2, "verify_every_s": 0.5}}
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more=often)) as node:

@@ -111,7 +111,7 @@ def simulate(
     assert not problems, "\n".join(problems)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", MODES)
 def test_readers_that_share_a_slow_link_are_never_left_in_silence_and_fetch_each_byte_once(
     mode: str, tmp_path: Path
@@ -143,7 +143,7 @@ def test_a_range_does_not_wait_for_the_rest_of_a_block_that_another_reader_fetch
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", MODES)
 def test_a_fetch_stops_when_its_reader_leaves_and_a_retry_continues_it(mode: str, tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
@@ -173,7 +173,7 @@ def test_adjacent_ranges_on_a_slow_link_fetch_nothing_beyond_them(tmp_path: Path
     simulate(script, tmp_path, nodes=1)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", MODES)
 def test_warming_fills_a_slow_link_in_steps_that_are_shorter_than_its_transfers(mode: str, tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
@@ -186,7 +186,7 @@ def test_warming_fills_a_slow_link_in_steps_that_are_shorter_than_its_transfers(
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [MIB, 5 * MIB])
 def test_a_corrupt_body_that_streams_is_cut_off_and_not_cached(size_bytes: int, tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:

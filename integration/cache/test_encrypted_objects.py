@@ -17,6 +17,7 @@ def attach_exclusively(bucket: Attached) -> None:
     bucket.admin("PUT origin", **bucket.settings(), mode="write_through")
 
 
+@pytest.mark.deep
 def test_no_copy_of_an_encrypted_object_is_in_clear_on_a_disk_or_at_an_origin(nodes: Nodes, moto: Moto) -> None:
     source, shared = attached(nodes, moto, mode="write_through"), attached(nodes, moto)
     local = unattached(nodes, moto)

@@ -49,6 +49,7 @@ def take_down(moto: Moto, bucket: Attached, key: str = "") -> None:
     moto.trouble = lambda request: "fail" if f"{bucket.origin.bucket}/{key}" in request["PATH_INFO"] else None
 
 
+@pytest.mark.deep
 def test_requests_at_the_origin_do_not_depend_on_what_it_holds(nodes: Nodes, moto: Moto) -> None:
     def cost(call: Any, *arguments: object, **given: object) -> int:
         moto.reset()
@@ -70,6 +71,7 @@ def test_requests_at_the_origin_do_not_depend_on_what_it_holds(nodes: Nodes, mot
     assert [cost(client.put, key, b"ours") for key in ("k0", "new", "k1")] == [2, 2, 3], "k1 must be admitted first"
 
 
+@pytest.mark.deep
 def test_lists_and_conditions_see_the_origin_merged_with_unshipped_changes(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, "in", mode="write_back")
     client, expected = bucket.clients[0], fill(bucket.origin, "a", "in/") | fill(bucket.origin, "c", "in/")
@@ -90,6 +92,7 @@ def test_lists_and_conditions_see_the_origin_merged_with_unshipped_changes(nodes
     assert contents(bucket.origin, "in/") == expected
 
 
+@pytest.mark.deep
 def test_attaching_ships_existing_objects_and_destroys_nothing_at_the_origin(nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     (client := bucket.clients[0]).create_bucket()
@@ -102,6 +105,7 @@ def test_attaching_ships_existing_objects_and_destroys_nothing_at_the_origin(nod
     assert contents(bucket.origin) == contents(client) == expected
 
 
+@pytest.mark.deep
 def test_a_move_takes_everything_along_while_clients_write_and_all_nodes_are_killed(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, "old", mode="write_through")
     client = bucket.clients[0]
@@ -126,6 +130,7 @@ def test_a_move_takes_everything_along_while_clients_write_and_all_nodes_are_kil
     assert contents(bucket.origin, "new/") == contents(client) == expected
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("objects", ["fetch", "leave", "abandon"])
 def test_detaching_keeps_each_object_on_the_side_that_was_asked_for(nodes: Nodes, moto: Moto, objects: str) -> None:
     bucket = attached(nodes, moto, mode="write_back")
@@ -159,6 +164,7 @@ def test_a_first_write_while_the_origin_is_tested_is_shipped(nodes: Nodes, moto:
     assert contents(bucket.origin) == {"k": b"ours"}
 
 
+@pytest.mark.deep
 def test_changes_after_the_start_of_a_detach_do_not_reach_the_origin(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     before = fill(client := bucket.clients[0], "ours")
@@ -221,6 +227,7 @@ def test_an_object_with_tags_that_no_client_could_set_is_readable(nodes: Nodes, 
     assert bucket.clients[0].get_object_tagging(Key="k")
 
 
+@pytest.mark.deep
 def test_a_bucket_restored_over_its_tombstones_is_detached_whole(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     client, theirs = bucket.clients[0], fill(bucket.origin, "theirs")
@@ -235,6 +242,7 @@ def test_a_bucket_restored_over_its_tombstones_is_detached_whole(nodes: Nodes, m
     assert contents(client) == theirs
 
 
+@pytest.mark.deep
 def test_a_restore_gives_an_origin_no_second_writer(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
     first = attached(nodes, moto, mode="write_through")
     assert nodes.amberio("backup", "config", tmp_path / "config").code == 0
@@ -245,6 +253,7 @@ def test_a_restore_gives_an_origin_no_second_writer(nodes: Nodes, moto: Moto, tm
     assert refusal(first.clients[0].head_bucket)[0] == 404
 
 
+@pytest.mark.deep
 def test_the_outage_and_backlog_of_one_origin_do_not_stop_another(nodes: Nodes, moto: Moto) -> None:
     down, up = (attached(nodes, moto, mode="write_back") for _ in range(2))
     take_down(moto, down)
@@ -268,6 +277,7 @@ def test_a_read_only_origin_is_read_and_refuses_writes(nodes: Nodes, moto: Moto)
     assert contents(client) == theirs
 
 
+@pytest.mark.deep
 def test_unsafe_origin_settings_are_refused(nodes: Nodes, moto: Moto) -> None:
     bucket, other = attached(nodes, moto, mode="write_back"), unattached(nodes, moto)
     assert b"detach it" in bucket.ask("POST origin", mode="shared").body
@@ -296,6 +306,7 @@ def test_a_list_is_refused_and_reported_before_its_client_gives_up_on_a_silent_o
     assert client.listed() == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("kind", ["fetch", "move"])
 def test_a_transfer_names_a_key_that_it_cannot_fetch_and_waits(nodes: Nodes, moto: Moto, kind: str) -> None:
     bucket = attached(nodes, moto, "old/", mode="write_through")

@@ -49,6 +49,7 @@ def registers(bucket: Attached) -> set[str]:
     return {item["target"] for item in bucket.index()}
 
 
+@pytest.mark.deep
 def test_write_back_goes_on_in_known_ranges_after_a_restart_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     empty, warmed = (known_empty(nodes, moto, mode="write_back", ttl_s=0) for _ in range(2))
     empty.clients[0].put("data/old", b"old")
@@ -125,6 +126,7 @@ def test_lists_that_contradict_each_other_leave_no_gap_in_a_known_range(nodes: N
     wait_until(lambda: b"data/new" in nodes.request(f"GET /{bucket.name}?prefix=data/").body)
 
 
+@pytest.mark.deep
 def test_a_detach_fetches_objects_that_the_index_does_not_know(nodes: Nodes, moto: Moto) -> None:
     bucket = known_empty(nodes, moto, mode="write_through", ttl_s=3600)
     bucket.origin.put("theirs", b"theirs")

@@ -75,6 +75,7 @@ def test_a_changed_object_that_is_not_cached_is_a_conflict(
     wait_until(lambda: "cannot be shipped" in nodes.amberio("cluster", "status").err)
 
 
+@pytest.mark.deep
 def test_cluster_metadata_copied_onto_a_foreign_object_is_not_trusted(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.clients[0].put("ours", b"ours")
@@ -89,6 +90,7 @@ def test_an_object_that_only_claims_to_be_encrypted_is_the_origins_error(nodes: 
     assert [nodes.request(f"{method} /{bucket.name}/k").status for method in ("GET", "DELETE")] == [502, 204]
 
 
+@pytest.mark.deep
 def test_ciphertext_that_is_copied_at_the_origin_is_not_decrypted_under_another_name(nodes: Nodes, moto: Moto) -> None:
     ours, theirs = (attached(nodes, moto, mode="write_through") for _ in range(2))
     ours.clients[0].put("secret", b"salaries", ServerSideEncryption="AES256")
@@ -108,6 +110,7 @@ def test_ciphertext_that_is_copied_at_the_origin_is_not_decrypted_under_another_
     assert theirs.clients[0].get("copy") == b"salaries"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mode", "during"),
     [("write_through", ""), ("write_through", "quota"), ("write_back", "versioning"), ("write_back", "outage")],

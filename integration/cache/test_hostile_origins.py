@@ -189,6 +189,7 @@ def test_a_new_version_strips_no_property_of_a_foreign_object(
     assert bucket.origin.get("k") == b"ours"
 
 
+@pytest.mark.deep
 def test_tags_that_were_unreadable_at_the_import_stay_with_the_older_version(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.origin.put("k", b"theirs", Tagging="a=b")
@@ -202,6 +203,7 @@ def test_tags_that_were_unreadable_at_the_import_stay_with_the_older_version(nod
     assert client.get_object_tagging(Key="k", VersionId="null")["TagSet"] == [{"Key": "a", "Value": "b"}]
 
 
+@pytest.mark.deep
 def test_a_new_version_strips_no_storage_class_that_was_set_after_the_import(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.origin.put("k", b"theirs")
@@ -255,6 +257,7 @@ def test_an_object_with_as_much_metadata_as_s3_allows_is_read(nodes: Nodes, moto
         assert nodes.request(f"GET /{name}/k").body == b"body"
 
 
+@pytest.mark.deep
 def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(tmp_path: Path) -> None:
     body = bytes(16 * MIB)
     with (
@@ -273,6 +276,7 @@ def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(tmp_path: P
         assert cold.result() == body and moto.sent_bytes == len(body)
 
 
+@pytest.mark.deep
 def test_many_uploads_of_one_client_wait_for_the_origin_at_once(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
 

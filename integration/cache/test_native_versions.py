@@ -57,6 +57,7 @@ def bodies(bucket: Attached, prefix: str) -> list[bytes]:
     return [bucket.origin.get_object(**each)["Body"].read() for each in native(bucket, prefix)]
 
 
+@pytest.mark.deep
 def test_an_older_version_is_stored_once_until_it_is_deleted(bucket: Attached) -> None:
     client, written = bucket.clients[0], {}
     for body in map(random.randbytes, (9 << 20, 999, LARGE)):

@@ -54,6 +54,7 @@ def test_a_change_keeps_the_settings_that_it_does_not_name(nodes: Nodes, moto: M
     assert name not in [each["bucket"] for each in origin(nodes, "list --json").json]
 
 
+@pytest.mark.deep
 def test_warming_pinning_evicting_and_invalidating_decide_which_reads_reach_the_origin(
     nodes: Nodes, moto: Moto
 ) -> None:
@@ -82,6 +83,7 @@ def test_warming_pinning_evicting_and_invalidating_decide_which_reads_reach_the_
     assert "no key" in origin(nodes, f"warm {bucket.name}/none/").err
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_back"])
 def test_no_command_reports_success_for_data_that_does_not_fit(tmp_path: Path, moto: Moto, mode: str) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": 4 * MIB}})) as node:

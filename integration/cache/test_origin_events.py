@@ -61,6 +61,7 @@ def assert_follows_the_origin(bucket: Attached, client: BucketClient) -> None:
     wait_until(lambda: client.get(key) is None and client.listed() == [])
 
 
+@pytest.mark.deep
 def test_a_queue_is_applied_and_emptied_despite_malformed_messages(nodes: Nodes, moto: Moto, sqs: Any) -> None:
     bucket, url = with_queue(nodes, moto, sqs)
     for _ in range(11):
@@ -79,6 +80,7 @@ def poller_of(bucket: Attached) -> str:
     return node
 
 
+@pytest.mark.deep
 def test_a_failing_queue_is_reported_but_is_no_outage(nodes: Nodes, moto: Moto, sqs: Any) -> None:
     bucket = attached(nodes, moto)
     url = f"{moto.url}/123456789012/{bucket.name}"

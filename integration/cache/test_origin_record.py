@@ -21,6 +21,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         assert "Traceback" not in cluster.log("n1")
 
 
+@pytest.mark.deep
 def test_rules_choose_the_mode_of_each_key_and_removing_them_ships_the_rest(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     client = bucket.clients[0]
@@ -74,6 +75,7 @@ def test_no_directory_gets_a_second_writer(tmp_path: Path) -> None:
             assert reply.status == 409, (directory, reply)
 
 
+@pytest.mark.deep
 def test_leaving_an_origin_keeps_what_was_never_shipped_there(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="none")
     bucket.clients[0].put("ours", b"only here")
@@ -81,6 +83,7 @@ def test_leaving_an_origin_keeps_what_was_never_shipped_there(nodes: Nodes, moto
     assert (bucket.clients[0].get("ours"), bucket.origin.listed()) == (b"only here", [])
 
 
+@pytest.mark.deep
 def test_a_site_is_recovered_from_the_directory_that_its_bucket_was_attached_to(tmp_path: Path) -> None:
     (directory := tmp_path / "mount").mkdir()
     (other := tmp_path / "other").joinpath("thesis").mkdir(parents=True)

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.gate
 LARGE = random.Random(1).randbytes(32 * MIB + 123)
 
 
+@pytest.mark.deep
 def test_attaching_costs_the_same_whatever_the_origin_holds_and_leaves_nothing(nodes: Nodes, moto: Moto) -> None:
     costs = set()
     for count in (0, 40):
@@ -71,6 +72,7 @@ def test_a_read_is_a_hit_only_if_its_first_bytes_were_cached(nodes: Nodes, moto:
     assert [nodes.request(f"GET /{bucket.name}/k").headers["x-amberio-cache"] for _ in range(2)] == ["miss", "hit"]
 
 
+@pytest.mark.deep
 def test_twelve_cold_readers_share_one_fetch_and_the_cluster_keeps_one_copy(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", LARGE)
@@ -85,6 +87,7 @@ def test_twelve_cold_readers_share_one_fetch_and_the_cluster_keeps_one_copy(node
     assert status["saved_bytes"] == 11 * len(LARGE)
 
 
+@pytest.mark.deep
 def test_a_node_copies_an_object_of_one_block_until_that_is_replaced_or_evicted(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
 

@@ -84,6 +84,7 @@ def test_an_expired_object_is_served_in_an_outage_only_if_allowed_and_is_marked(
     wait_until(lambda: b"InvalidAccessKeyId" in nodes.request(read).body)
 
 
+@pytest.mark.deep
 def test_nodes_that_were_paused_in_turn_show_the_writes_that_they_missed_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     for key in (*KEYS, "folder/n2", "folder/n3", "other/n2", "other/n3", "other/z"):

@@ -100,7 +100,7 @@ def test_a_list_asks_the_origin_once_for_the_checksum_algorithm_of_an_object_tha
         assert (algorithms(bucket.clients[0]), len(moto.seen)) == (expected, requests)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_list_reveals_changed_objects_but_renews_none(nodes: Nodes, moto: Moto) -> None:
     bucket = filled(nodes, moto)
     bucket.admin("POST cache/warm")

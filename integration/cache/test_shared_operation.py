@@ -97,6 +97,7 @@ def test_nothing_cached_outlasts_its_origin(nodes: Nodes, moto: Moto) -> None:
     assert bucket.origin.listed() == ["first/k", "second/k"]
 
 
+@pytest.mark.deep
 def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_eviction(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, "p")
     bodies = {f"w/{number:02} +": bytes(number) for number in range(66)} | {"w/large": bytes(65 * MIB), "w/z": b"z"}
@@ -126,6 +127,7 @@ def test_a_pinned_object_has_its_checksum_without_the_origin(nodes: Nodes, moto:
     assert moto.seen == []
 
 
+@pytest.mark.deep
 def test_the_file_shrinks_to_a_lower_limit_without_further_traffic(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as node:
         client = attached(node, moto).clients[0]

@@ -57,6 +57,7 @@ def upload_parts(bucket: Attached, *parts: tuple[int, bytes]) -> dict[str, Any]:
     return upload | {"MultipartUpload": {"Parts": [{"PartNumber": at, "ETag": etags[at]} for at in sorted(etags)]}}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("wrong", [{"IfMatch": '"other"'}, {"ChecksumCRC32": "AAAAAA=="}])
 def test_a_refused_put_leaves_nothing_at_the_origin(nodes: Nodes, moto: Moto, wrong: dict[str, str]) -> None:
     bucket = attached(nodes, moto, mode="write_through")
@@ -64,6 +65,7 @@ def test_a_refused_put_leaves_nothing_at_the_origin(nodes: Nodes, moto: Moto, wr
     assert bucket.origin.listed() == [] and not has_uploads(bucket)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["write_through", "write_back"])
 def test_an_upload_has_the_clients_parts_and_etag_at_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
     bucket = attached(nodes, moto, mode=mode)
@@ -160,6 +162,7 @@ def test_renaming_an_uncached_object_keeps_its_bytes_and_metadata(
     assert bucket.origin.head_object(Key="c")["Metadata"]["note"] == "kept"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("between", ["delete_object", "put_object"])
 def test_a_copy_keeps_its_body_while_a_late_request_could_destroy_it(nodes: Nodes, moto: Moto, between: str) -> None:
     bucket = with_source(nodes, moto, "imported", "write_through", BODY)
@@ -170,6 +173,7 @@ def test_a_copy_keeps_its_body_while_a_late_request_could_destroy_it(nodes: Node
     assert bucket.clients[2].get("b") == BODY
 
 
+@pytest.mark.deep
 def test_an_upload_that_the_origin_loses_is_sent_again(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     faults: list[Fault] = ["no-upload"]

@@ -45,6 +45,7 @@ def test_no_delete_marker_is_made_that_could_never_be_shipped(nodes: Nodes, moto
     assert "DeleteMarkers" not in client.list_object_versions()
 
 
+@pytest.mark.deep
 def test_each_change_of_a_version_is_at_the_origin_when_it_is_acknowledged(nodes: Nodes, moto: Moto) -> None:
     bucket, large = versioned(nodes, moto, "write_through"), random.randbytes(100_000)
     client = bucket.clients[0]
@@ -62,6 +63,7 @@ def test_each_change_of_a_version_is_at_the_origin_when_it_is_acknowledged(nodes
     assert bucket.origin.get("k") == large
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_mib", [2, 9])  # the second is shipped in parts
 def test_a_large_version_is_kept_beside_its_object(nodes: Nodes, moto: Moto, size_mib: int) -> None:
     bucket, body = versioned(nodes, moto, "write_through"), random.randbytes(size_mib << 20)
@@ -71,6 +73,7 @@ def test_a_large_version_is_kept_beside_its_object(nodes: Nodes, moto: Moto, siz
     assert [each.body for each in at_origin(bucket)] == [bucket.origin.get("k")] == [body]
 
 
+@pytest.mark.deep
 def test_old_and_current_versions_are_evicted_read_from_the_origin_and_restored(nodes: Nodes, moto: Moto) -> None:
     bucket = versioned(nodes, moto, "write_back")
     client = bucket.clients[0]

@@ -82,6 +82,7 @@ def test_an_upload_is_cached_as_the_parts_that_its_completion_names(nodes: Nodes
     wait_until(lambda: used_bytes(bucket) - before < 1.3 * len(whole))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("part_bytes", [8 * MIB, 8_000_000])
 def test_an_upload_is_written_to_the_cache_once_and_not_read_back(moto: Moto, tmp_path: Path, part_bytes: int) -> None:
     def moved_bytes() -> tuple[int, int]:
@@ -106,6 +107,7 @@ def test_only_a_part_that_was_replaced_past_the_cache_is_fetched(nodes: Nodes, m
     assert fetched_bytes(bucket, moto, BODY + theirs + BODY) <= len(theirs) + 2 * PAGE_BYTES
 
 
+@pytest.mark.deep
 def test_an_origin_that_ignores_the_etags_of_parts_causes_no_wrong_bytes(nodes: Nodes, moto: Moto) -> None:
     upload = Upload(bucket := attached(nodes, moto))
     old, new = (upload.send(1, body).strip('"') for body in (BODY[::-1], BODY))

@@ -23,6 +23,7 @@ def start_waiting(nodes: Nodes) -> None:
     wait_until(is_waiting)
 
 
+@pytest.mark.deep
 def test_a_request_that_arrives_while_the_bootstrap_ends_gets_a_response(tmp_path: Path) -> None:
     with closing(Nodes(tmp_path, 2)) as nodes:
         start_waiting(nodes)

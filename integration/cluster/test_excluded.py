@@ -62,6 +62,7 @@ def is_excluded(nodes: Nodes, node: str) -> bool:
     return False
 
 
+@pytest.mark.deep
 def test_an_excluded_node_is_taken_back_by_a_restart(nodes: Nodes) -> None:
     bodies = {f"kept/{number}": b"x" * size for number, size in enumerate((10, 100_000))}
     for path, body in bodies.items():

@@ -118,7 +118,7 @@ def test_a_new_cluster_secret_is_an_error_if_it_drops_a_master_key_in_use(tmp_pa
         assert before_start(nodes).has("configuration", "ok")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_retired_master_key_may_be_dropped(tmp_path: Path) -> None:
     quick = {"encryption": {"rotation_grace_s": 0.1}}
     with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED, more=quick)) as nodes:
@@ -358,7 +358,7 @@ def test_a_registry_and_a_log_in_redis_are_checked(tmp_path: Path) -> None:
     assert report.has("registry", "error", "does not answer") and report.has("log", "error")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_an_etcd_registry_that_holds_another_cluster_is_an_error(tmp_path: Path) -> None:
     with etcd_server(tmp_path) as etcd:
         more = {"registry": {"backend": "etcd", "etcd": {"endpoints": etcd.endpoints}}}
@@ -461,7 +461,7 @@ def test_clock_skew_is_reported(nodes: Nodes, moto: Moto, tmp_path: Path) -> Non
     assert report.has("clocks", "error", "behind that of the default origin")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_each_node_tests_the_origin_of_a_bucket(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     report = while_running(nodes)

@@ -31,6 +31,7 @@ def delete_and_undo(s3: Any, is_quiet: bool) -> None:
     assert s3.get_object(Bucket=BUCKET, Key="k")["Body"].read() == b"A"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("is_quiet", "is_partial"), [(True, False), (True, True), (False, True)])
 def test_an_object_returns_when_the_marker_of_a_batch_is_deleted(is_quiet: bool, is_partial: bool) -> None:
     async def recorded(url: str) -> BucketLog:

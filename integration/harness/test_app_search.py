@@ -42,7 +42,7 @@ def log(tmp_path: Path) -> Path:
     return tmp_path / "log.py"
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_correct_application_passes_the_whole_first_pass(tmp_path: Path) -> None:
     verdict = search(TABLE, tmp_path)
     assert verdict.status == "accepted" and verdict.coverage, as_text(verdict)
@@ -131,7 +131,7 @@ def test_an_application_is_blamed_for_its_own_waiting_only(tmp_path: Path, kind:
     )
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_limit_that_cuts_the_first_pass_short_leaves_no_verdict(tmp_path: Path, log: Path) -> None:
     verdict = search(log, tmp_path, options={"single_writer": "yes"}, schedules=1)
     assert verdict.exit_code == 2 and verdict.coverage

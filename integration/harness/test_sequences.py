@@ -19,11 +19,13 @@ from tracegen.systems.loading import default_scenario, load
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("case", [Case(1, "model"), Case(2, "model")], ids=lambda case: case.name)
 def test_the_server_does_what_the_model_says(case: Case, tmp_path: Path) -> None:
     assert run_case(case, tmp_path).found == ()
 
 
+@pytest.mark.deep
 def test_a_seed_gives_the_same_steps_and_responses_again() -> None:
     setup = Setup(1, 3, ("retries", "concurrency", "faults", "versioning", "uploads"))
     runs = [run_sequence(setup, Generator(setup, 50)).observed for _ in range(2)]

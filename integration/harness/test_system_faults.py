@@ -131,9 +131,10 @@ def test_signals_reach_a_descendant_that_has_left_the_session(tmp_path: Path) ->
 
 
 @needs_fuse
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "place",
-    [pytest.param("processes", marks=pytest.mark.deep), pytest.param("containers", marks=pytest.mark.containers)],
+    ["processes", pytest.param("containers", marks=pytest.mark.containers)],
 )
 def test_every_fault_takes_effect_and_none_refuses_a_correct_system(
     place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -72,11 +72,13 @@ def query(profile: Any, table: str, share: str = "partners", **body: object) -> 
     return [json.loads(line) for line in reply.data.splitlines()[2:]] if reply.status == 200 else reply.status
 
 
+@pytest.mark.deep
 def test_pyiceberg_merges_evolves_branches_and_travels_in_time_and_polars_reads(lake: Lake) -> None:
     emails = ["3@new", "4@secret", "5@new", "6@secret"]
     assert lake.job("evolve") == {"emails": emails, "first": [1, 2, 3], "branch": [1, 2, 3, 9], "polars": IDS}
 
 
+@pytest.mark.deep
 def test_duckdb_creates_and_changes_a_table_and_deleted_rows_stay_hidden(lake: Lake) -> None:
     statements = [
         "CREATE TABLE lake.db.duck AS SELECT id FROM lake.db.orders",
@@ -94,6 +96,7 @@ def test_duckdb_creates_and_changes_a_table_and_deleted_rows_stay_hidden(lake: L
         assert query(profile, name, "wrong") == 400
 
 
+@pytest.mark.deep
 def test_a_filtered_reader_gets_a_copy_and_no_way_to_the_tables_own_files(lake: Lake) -> None:
     lake.do("catalog warehouses bind lake.db NamespaceOwner bob --table orders")
     made = lake.do(
@@ -111,6 +114,7 @@ def test_a_filtered_reader_gets_a_copy_and_no_way_to_the_tables_own_files(lake: 
     assert lake.do("catalog warehouses simulate lake.db bob UpdateTable --table orders")["decision"] == "allowed"
 
 
+@pytest.mark.deep
 def test_a_reader_loses_the_files_of_a_loaded_table_together_with_its_role(lake: Lake) -> None:
     assert lake.job("revoke") == {"vended": [True, False], "signed": [True, False]}
 
@@ -125,10 +129,12 @@ def test_http_workers_accept_and_end_lent_credentials_as_the_node_does(tmp_path:
         assert lake.job("revoke") == {"vended": [True, False], "signed": [True, False]}
 
 
+@pytest.mark.deep
 def test_a_purge_spares_a_file_that_pyiceberg_has_added_to_another_table(lake: Lake) -> None:
     assert lake.job("purge_source") == [1, 2]
 
 
+@pytest.mark.deep
 def test_files_with_a_column_that_pyiceberg_or_deltalake_has_dropped_are_not_shared(lake: Lake) -> None:
     lake.job("drop_emails")
     lake.do("sharing shares create narrow")
@@ -157,6 +163,7 @@ def test_a_signature_for_one_table_does_not_copy_from_another(lake: Lake) -> Non
         assert lake.ask("n1", "PUT", f"{own}.copy", b"", headers).status == status
 
 
+@pytest.mark.deep
 def test_maintenance_leaves_the_same_rows_in_one_file_for_each_partition(lake: Lake) -> None:
     loaded = lake.table("small")
     hostile = json.dumps(loaded["metadata"] | {"properties": {"write.py-location-provider.impl": "os.abort"}})
@@ -190,6 +197,7 @@ def test_the_commands_show_people_what_they_have_set(lake: Lake) -> None:
         assert text in ended.out + ended.err, (line, ended)
 
 
+@pytest.mark.deep
 def test_the_official_client_reads_iceberg_and_delta_tables_alike(lake: Lake) -> None:
     """It needs the protocol's field names, the version header, Spark's schema, and URLs of Parquet files."""
     profile = lake.do("sharing recipients create acme --share partners")

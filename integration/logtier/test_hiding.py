@@ -32,6 +32,7 @@ class Site(Logged):
         return logged
 
 
+@pytest.mark.deep
 def test_a_node_starts_only_with_a_list_that_hides_no_data(tmp_path: Path) -> None:
     with running(node := Site(tmp_path, 1, settings={"buckets": ["logged", "emptied"]})):
         for bucket in ("logged", "ordinary", "emptied", "deleted"):

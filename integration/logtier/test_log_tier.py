@@ -58,6 +58,7 @@ def test_a_logged_bucket_is_an_ordinary_one_beside_the_others(node: Logged) -> N
         s3.delete_bucket(Bucket="logged")
 
 
+@pytest.mark.deep
 def test_the_past_can_be_read_and_restored_and_a_restore_undone(node: Logged) -> None:
     s3 = node.client()
     for key in ("kept", "changed", "deleted"):
@@ -78,6 +79,7 @@ def test_the_past_can_be_read_and_restored_and_a_restore_undone(node: Logged) ->
     assert contents(s3) == after
 
 
+@pytest.mark.deep
 def test_a_changed_table_blocks_a_prefix_restore_unless_the_prefix_is_declared_outside_tables(node: Logged) -> None:
     def post(path: str, **fields: object) -> None:
         assert node.request(f"POST /iceberg/v1/logged/namespaces{path}", json.dumps(fields).encode()).status == 200
@@ -92,6 +94,7 @@ def test_a_changed_table_blocks_a_prefix_restore_unless_the_prefix_is_declared_o
     assert node.request("DELETE /iceberg/v1/logged/namespaces/db/tables/t").status == 204
 
 
+@pytest.mark.deep
 def test_a_key_with_many_versions_is_restored_to_any_point_in_any_order(node: Logged) -> None:
     s3, rng, named = node.client(), random.Random(1), {"Bucket": "other", "Key": "key"}
 
@@ -229,6 +232,7 @@ def test_a_node_that_lost_its_disk_has_all_that_was_acknowledged_shipped_or_not(
         assert node.status()["hwm"] == released
 
 
+@pytest.mark.deep
 def test_after_a_lost_log_nothing_is_served_until_it_is_reseeded_and_no_id_is_used_again(tmp_path: Path) -> None:
     with running(node := Logged(tmp_path, 1, settings={"low_water_mark": "manual"})):
         s3 = node.client()

@@ -21,6 +21,7 @@ BODY = random.Random(1).randbytes(3 * PAGE_BYTES)
 SPANS = [range(start, stop) for start, stop in product(range(0, len(BODY) + 1, PAGE_BYTES), repeat=2) if start < stop]
 
 
+@pytest.mark.deep
 def test_a_first_range_through_any_node_spoils_no_later_read(tmp_path: Path) -> None:
     async def read(site: IncidentSite, key: str, node: str, span: range) -> None:
         wanted = f"bytes={span.start}-{span.stop - 1}"

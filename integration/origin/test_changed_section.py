@@ -69,6 +69,7 @@ def test_a_new_origin_or_mode_gets_the_objects_that_exist(tmp_path: Path, before
         assert nodes.readable() == BODIES.keys()
 
 
+@pytest.mark.deep
 def test_a_path_that_was_shipped_through_any_node_is_kept_up_to_date(tmp_path: Path) -> None:
     nodes = site(tmp_path, 2, {"mode": "none"})
     nodes.replication = {"factor": 1}
@@ -103,7 +104,7 @@ def test_an_origin_is_given_up_only_after_evicted_bodies_are_back(tmp_path: Path
         assert nodes.readable() == BODIES.keys()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_replacement_node_learns_that_the_origin_is_needed_after_eviction_is_off(tmp_path: Path) -> None:
     with running(nodes := site(tmp_path, 3, {"evict": True})):
         nodes.restart({})

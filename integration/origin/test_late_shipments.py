@@ -40,6 +40,7 @@ IN_TURN = (*ONCE, *(put(0.7, "second", key) for key in KEYS))
 DELETES = tuple(Listed(at_s=1.0, client=f"other-{key}", node="n2", kind="delete", key=key) for key in KEYS)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("puts", [ONCE, IN_TURN], ids=["once", "in-turn"])
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_a_stalled_shipment_is_not_sent_after_its_request_lifetime(

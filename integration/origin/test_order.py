@@ -183,6 +183,7 @@ def test_the_origin_changes_in_order(tmp_path: Path, shape: ClusterShape, work: 
     assert simulated(script, tmp_path, shape, USUAL) == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("work", [prune, overwrite_in_turn, rename_twice, commit, rotate, lock_and_unlock])
 def test_the_origin_changes_in_order_in_a_bucket_with_versions(tmp_path: Path, work: Any) -> None:
     async def script(site: IncidentSite) -> list[str]:
@@ -197,6 +198,7 @@ def test_the_origin_changes_in_order_in_a_bucket_with_versions(tmp_path: Path, w
     assert simulated(script, tmp_path, THREE, USUAL) == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("seed", range(6))
 def test_random_changes_stay_in_order_with_wrong_clocks_and_restarts(tmp_path: Path, seed: int) -> None:
     async def script(site: IncidentSite) -> list[str]:
@@ -264,6 +266,7 @@ def test_a_plain_put_of_a_new_key_waits_for_nothing(tmp_path: Path) -> None:
     assert {"edge/refused": 1} in [node["lag"]["held_back"] for node in nodes.values()]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("remedy", ["retry", "flush", "drop", "delete", "drop what was deleted"])
 def test_each_remedy_for_a_refused_object_releases_the_changes_behind_it(tmp_path: Path, remedy: str) -> None:
     async def script(site: IncidentSite) -> list[set[str]]:
@@ -293,6 +296,7 @@ def test_each_remedy_for_a_refused_object_releases_the_changes_behind_it(tmp_pat
     assert simulated(script, tmp_path, THREE, USUAL) == [{"a"}, {"refused"} if remedy in ("retry", "flush") else set()]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [SMALL, 60 * RATE], ids=["pointer", "dump"])
 def test_an_object_that_is_replaced_faster_than_it_ships_still_advances(tmp_path: Path, size_bytes: int) -> None:
     async def script(site: IncidentSite) -> tuple[int, list[str]]:
@@ -307,6 +311,7 @@ def test_an_object_that_is_replaced_faster_than_it_ships_still_advances(tmp_path
     assert versions >= 3 and violations == []
 
 
+@pytest.mark.deep
 def test_deletions_keep_up_with_endless_compaction(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> tuple[int, list[str]]:
         app = await started(site, "0")
@@ -320,6 +325,7 @@ def test_deletions_keep_up_with_endless_compaction(tmp_path: Path) -> None:
     assert oldest > 20 and violations == []
 
 
+@pytest.mark.deep
 def test_a_write_does_not_make_the_scheduler_read_all_changes_that_wait(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -343,6 +349,7 @@ def test_a_write_does_not_make_the_scheduler_read_all_changes_that_wait(
     assert 400 < len(rows) < 400 * 400 / 8
 
 
+@pytest.mark.deep
 def test_a_named_version_does_not_take_a_later_deletion_of_the_null_version_along(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> bool:
         app = await started(site)
@@ -374,6 +381,7 @@ def test_the_lag_is_that_of_the_oldest_unshipped_write(tmp_path: Path) -> None:
     assert simulated(script, tmp_path, ONE, USUAL)["oldest_s"] == pytest.approx(90, abs=2)
 
 
+@pytest.mark.deep
 def test_a_head_stays_small_while_a_key_is_created_and_deleted_in_an_outage(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> tuple[int, int, list[str], list[Any]]:
         app = await started(site)
@@ -480,6 +488,7 @@ def test_a_checkpoint_of_a_delta_table_follows_its_files(tmp_path: Path) -> None
     assert simulated(script, tmp_path, THREE, USUAL) == ["t/data.parquet"]
 
 
+@pytest.mark.deep
 def test_a_flush_keeps_the_order(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> tuple[list[str], bool]:
         await prune(app := await started(site, "a", "b"))

@@ -61,6 +61,7 @@ def test_a_reencrypted_object_is_shipped_even_with_the_same_plaintext_and_genera
         assert (reply.status, reply.body) == (200, BODY)
 
 
+@pytest.mark.deep
 def test_a_node_that_only_reads_reports_that_the_origin_is_away(tmp_path: Path) -> None:
     with running(first := Importing(tmp_path / "first", 1)):
         assert first.put("n1", "bucket/key", BODY).status == 201
@@ -75,6 +76,7 @@ def test_a_node_that_only_reads_reports_that_the_origin_is_away(tmp_path: Path) 
         assert second.get("n1", "bucket/key").body == BODY
 
 
+@pytest.mark.deep
 def test_a_node_that_lost_its_disk_makes_no_new_origin_where_the_old_one_is_not_mounted(tmp_path: Path) -> None:
     with running(nodes := Importing(tmp_path / "nodes", 3)):
         assert nodes.put("n1", "bucket/key", BODY).status == 201
@@ -86,6 +88,7 @@ def test_a_node_that_lost_its_disk_makes_no_new_origin_where_the_old_one_is_not_
         assert list((tmp_path / "archive").iterdir()) == []
 
 
+@pytest.mark.deep
 def test_a_node_that_may_have_evicted_does_not_start_without_its_origin_unless_forced(tmp_path: Path) -> None:
     with running(nodes := Importing(tmp_path / "nodes", 1, archive={"evict": True})):
         assert nodes.put("n1", "bucket/key", b"small").status == 201

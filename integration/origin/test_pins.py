@@ -98,6 +98,7 @@ def on(shape: ClusterShape, *modes: str) -> Callable[[Script], Callable[[Path, s
     return decorate
 
 
+@pytest.mark.deep
 @on(THREE)
 async def test_a_ready_pin_survives_pressure_a_power_cut_and_one_node_down(edge: Edge) -> None:
     await edge.pin()
@@ -147,6 +148,7 @@ async def test_copies_are_restored_from_other_nodes_after_the_loss_of_a_disk(edg
     await edge.check_outage()
 
 
+@pytest.mark.deep
 @on(THREE, "shared")
 async def test_other_nodes_hold_the_copies_of_a_node_only_while_it_is_down(edge: Edge) -> None:
     await edge.pin()
@@ -201,6 +203,7 @@ async def test_every_node_releases_replaced_and_deleted_bodies(edge: Edge) -> No
     await edge.check_outage()
 
 
+@pytest.mark.deep
 @on(THREE, "shared")
 async def test_an_old_version_is_served_in_an_outage_until_the_new_one_is_held(edge: Edge) -> None:
     await edge.pin()
@@ -222,6 +225,7 @@ async def test_an_old_version_is_served_in_an_outage_until_the_new_one_is_held(e
     await edge.check_outage()
 
 
+@pytest.mark.deep
 @on(THREE, "shared")
 async def test_an_old_version_is_not_served_in_an_outage_once_a_client_has_listed_the_new_one(edge: Edge) -> None:
     """Serving it would break NeverOlder (AnyCacheMC.tla): the reader would get other bytes than the list has named."""

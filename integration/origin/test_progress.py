@@ -44,6 +44,7 @@ def test_the_time_counts_down_while_one_large_object_is_shipped(tmp_path: Path) 
     assert (first["warning"], second["warning"], last) == (None, None, None)
 
 
+@pytest.mark.deep
 def test_there_is_a_warning_only_while_writes_outpace_the_link(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> list[Any]:
         await attach(site, "write_back")
@@ -57,6 +58,7 @@ def test_there_is_a_warning_only_while_writes_outpace_the_link(tmp_path: Path) -
     assert draining["warning"] is None
 
 
+@pytest.mark.deep
 def test_a_pin_shows_the_rate_of_all_nodes_and_when_nothing_moves(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> list[Any]:
         site.origin.hold([ExistingObject(f"edge/p/{at}", site.rng.randbytes(2 * RATE), "a/b") for at in range(30)])

@@ -111,7 +111,7 @@ def crc32(body: bytes) -> dict[str, str]:
     return {"x-amz-checksum-crc32": base64.b64encode(zlib.crc32(body).to_bytes(4)).decode()}
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_back", "write_through"])
 @pytest.mark.parametrize("provider", PROFILES)
 def test_objects_are_written_replaced_read_listed_and_deleted(provider: str, mode: str, tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ from tracegen.amberio.targets.incidents.site import IncidentSite
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("transfer", ["detach", "move"])
 def test_no_node_writes_to_an_origin_that_its_site_has_released(transfer: str, tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> list[str]:

@@ -35,6 +35,7 @@ async def time_to_ship(site: IncidentSite) -> int:
     raise AssertionError("the backlog is not shipped")
 
 
+@pytest.mark.deep
 def test_three_nodes_ship_a_backlog_at_nine_tenths_of_the_links_rate(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
         await attach(site, "write_back")
@@ -92,6 +93,7 @@ def test_a_small_cold_read_takes_at_most_twice_as_long_beside_a_pin(tmp_path: Pa
     assert 1.5 < slowdown <= 2 and fetching["remaining_s"] > 0
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("shape", [ONE, THREE], ids=["one", "three"])
 def test_a_small_write_through_takes_at_most_twice_as_long_beside_write_back(
     tmp_path: Path, shape: ClusterShape
@@ -108,6 +110,7 @@ def test_a_small_write_through_takes_at_most_twice_as_long_beside_write_back(
     assert 1.5 < simulated(script, tmp_path, shape, USUAL) <= 2
 
 
+@pytest.mark.deep
 def test_the_others_go_on_when_the_node_that_keeps_the_turns_is_killed(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
         await attach(site, "write_back")
@@ -121,6 +124,7 @@ def test_the_others_go_on_when_the_node_that_keeps_the_turns_is_killed(tmp_path:
     assert simulated(script, tmp_path, THREE, USUAL) == 20
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("retry_at", ["n1", "n2"])
 def test_a_retried_write_through_does_not_send_its_parts_again(tmp_path: Path, retry_at: str) -> None:
     async def script(site: IncidentSite) -> int:
@@ -135,6 +139,7 @@ def test_a_retried_write_through_does_not_send_its_parts_again(tmp_path: Path, r
     assert simulated(script, tmp_path, THREE, USUAL) < 205 * RATE
 
 
+@pytest.mark.deep
 def test_a_flush_ships_one_object_after_the_other_and_each_once(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> tuple[int, int]:
         await attach(site, "write_back")
@@ -181,6 +186,7 @@ def test_a_range_that_was_read_beside_another_is_served_in_an_outage(tmp_path: P
     simulated(script, tmp_path, ONE, USUAL)
 
 
+@pytest.mark.deep
 def test_small_ranges_that_were_read_while_a_node_was_down_are_served_in_an_outage(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         async def read_all() -> None:

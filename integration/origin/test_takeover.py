@@ -102,6 +102,7 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     return paths
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("kind", EXAMPLES)
 def test_every_legal_key_of_a_bucket_is_taken_over_as_it_is(kind: str, moto: Moto, own_server: Nodes) -> None:
 

@@ -51,6 +51,7 @@ def is_import_done(nodes: TieredNodes, node: str) -> bool:
     return bool(nodes.shipping(node)["discovery"] == "done")
 
 
+@pytest.mark.deep
 def test_write_back_ships_an_object_under_its_key_with_its_metadata(moto: Moto, back: TieredNodes) -> None:
     small = back.ask("n1", "PUT", blob("photos/small"), b"small", {"content-type": "text/plain"})
     assert small.status == 201
@@ -69,6 +70,7 @@ def test_write_back_ships_an_object_under_its_key_with_its_metadata(moto: Moto, 
     assert at_origin(moto, back, "photos/large") is None
 
 
+@pytest.mark.deep
 def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, back: TieredNodes) -> None:
     moto.trouble = lambda _: "cut"
     try:
@@ -85,6 +87,7 @@ def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, b
     back.start("n1")
 
 
+@pytest.mark.deep
 def test_write_through_reaches_the_origin_before_it_is_acknowledged(moto: Moto, through: TieredNodes) -> None:
     for number, node in enumerate(through.names * 2):
         body = LARGE[number:] if number % 2 else b"%d" % number

@@ -20,11 +20,11 @@ from tracegen.amberio.cluster.origin.s3 import BUCKET, KEY
 from tracegen.amberio.tests.images import need_engine
 from tracegen.core.run_paths import RunPaths
 
-pytestmark = pytest.mark.containers
+pytestmark = [pytest.mark.containers, pytest.mark.deep]
 CASES: Final = [
     pytest.param(("moto", "refuses"), id="moto-refuses"),
-    pytest.param(("moto", "silent"), id="moto-silent", marks=pytest.mark.deep),
-    pytest.param(("minio", "refuses"), id="minio-refuses", marks=pytest.mark.deep),
+    pytest.param(("moto", "silent"), id="moto-silent"),
+    pytest.param(("minio", "refuses"), id="minio-refuses"),
 ]
 
 

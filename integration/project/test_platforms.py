@@ -62,7 +62,7 @@ def test_the_setup_refuses_an_unsupported_machine(program: str, script: str, mes
     assert ended.returncode == 2 and message in line and not (tmp_path / ".venv").exists()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_checker_calls_nothing_that_python_lacks_on_macos() -> None:
     options = ("--platform=darwin", f"--cache-dir={os.devnull}", "--exclude=/tests/", "--package=checker")
     ended = subprocess.run([sys.executable, "-m", "mypy", *options], cwd=ROOT, capture_output=True, text=True)

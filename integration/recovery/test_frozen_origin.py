@@ -228,6 +228,7 @@ def assert_restores(repository: Path, snapshot_id: str, files: Mapping[str, byte
         assert {file.name: file.read_bytes() for file in Path(target).iterdir()} == files, f"{snapshot_id} differs"
 
 
+@pytest.mark.deep
 def test_restic_restores_flushed_snapshots_and_goes_on_in_every_copy(
     site: Site, tmp_path: Path, is_small: bool
 ) -> None:

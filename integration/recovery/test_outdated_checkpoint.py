@@ -41,6 +41,7 @@ def test_the_checkpoint_at_a_read_only_or_abandoned_origin_is_refused(tmp_path: 
     assert_refused(place)
 
 
+@pytest.mark.deep
 def test_an_outdated_checkpoint_is_reported_until_it_is_marked_or_forgotten(tmp_path: Path) -> None:
     with running(Nodes(tmp_path / "old", 1, preset=RECOVERABLE)) as site:
 

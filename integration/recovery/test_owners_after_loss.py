@@ -42,6 +42,7 @@ def test_a_bucket_gets_neither_a_former_owners_objects_nor_foreign_ones(tmp_path
             assert origin.get("foreign/written") == b"secret"
 
 
+@pytest.mark.deep
 def test_each_version_comes_back_with_its_signed_lock(tmp_path: Path) -> None:
     with moto_server.running() as moto:
         moto.client.create_bucket(Bucket="with-locks")

@@ -62,6 +62,7 @@ def status_of(nodes: Nodes, target: str) -> int:
     return 503
 
 
+@pytest.mark.deep
 def test_a_wrong_key_or_damaged_state_changes_nothing(old: Attached, moto: Moto) -> None:
     def check_refused(nodes: Successor, reason: str) -> None:
         nodes.config("n1")
@@ -91,6 +92,7 @@ def test_a_wrong_key_or_damaged_state_changes_nothing(old: Attached, moto: Moto)
     assert "empty disks" in successor(old, "used", disks={"n1": old.nodes.disk("n1")}).attempt().err
 
 
+@pytest.mark.deep
 def test_a_killed_recovery_stays_closed_until_it_is_finished(old: Attached, moto: Moto) -> None:
     def is_taken(environ: dict[str, Any]) -> bool:
         return "manifest" in environ["PATH_INFO"] and any(line.startswith("PUT") for line in moto.seen_of_site)
@@ -121,6 +123,7 @@ def test_a_killed_recovery_stays_closed_until_it_is_finished(old: Attached, moto
         wait_until(lambda: "with the epoch 1" in new.log("n1"))
 
 
+@pytest.mark.deep
 def test_a_running_site_loses_no_acknowledged_write_and_stays_fenced(old: Attached, moto: Moto) -> None:
     other = attached(old.nodes, moto, mode="write_through")
     acknowledged = []
@@ -146,6 +149,7 @@ def test_a_running_site_loses_no_acknowledged_write_and_stays_fenced(old: Attach
         assert old.origin.get("site/secret") == b"newer"
 
 
+@pytest.mark.deep
 def test_an_origin_can_be_attached_only_once_its_owner_has_detached_it(old: Attached, tmp_path: Path) -> None:
     with running(Nodes(tmp_path / "rival", 1, preset=RECOVERABLE)) as nodes:
         rival, settings = Attached(nodes, "rival", old.origin), old.settings("site/") | {"mode": "write_through"}
@@ -165,6 +169,7 @@ def test_an_origin_can_be_attached_only_once_its_owner_has_detached_it(old: Atta
         assert old.ask("PUT origin", **settings).status == 409
 
 
+@pytest.mark.deep
 def test_the_key_alone_brings_back_configuration_users_and_a_lost_log(tmp_path: Path) -> None:
     with running(Logged(tmp_path / "old", 1, more={"recovery": {"lease_s": 2, "every_s": 0.2}})) as old:
         for path in ("logged", "logged/k", "plain", "plain/k"):
@@ -201,6 +206,7 @@ def test_the_only_node_of_a_log_points_to_recover_as_soon_as_it_starts_on_a_wipe
         wait_until(lambda: "amberio recover" in node.log("n1"))
 
 
+@pytest.mark.deep
 def test_no_saved_table_names_a_file_that_was_deleted_in_a_logged_bucket(tmp_path: Path) -> None:
     def post(path: str, **body: object) -> Any:
         return old.request(f"POST /iceberg/v1/logged/namespaces{path}", json.dumps(body).encode()).json
@@ -215,6 +221,7 @@ def test_no_saved_table_names_a_file_that_was_deleted_in_a_logged_bucket(tmp_pat
         assert "state" not in [loss["kind"] for loss in old.request("GET /_admin/v1/recovery").json["losses"]]
 
 
+@pytest.mark.deep
 def test_no_table_can_be_made_in_a_shared_bucket_whose_deletes_do_not_wait(old: Attached, moto: Moto) -> None:
     def post(bucket: Attached, path: str, **body: object) -> Any:
         return old.nodes.request(f"POST /iceberg/v1/{bucket.name}/namespaces{path}", json.dumps(body).encode())
@@ -240,6 +247,7 @@ def test_a_dry_run_checks_the_given_key_and_not_that_of_a_configuration_in_its_d
     assert dry.code == 1 and "master key" in dry.out
 
 
+@pytest.mark.deep
 def test_an_origin_whose_prefix_has_no_slash_is_recovered_from_the_url_in_the_status(
     moto: Moto, tmp_path: Path
 ) -> None:

@@ -47,6 +47,7 @@ def reserved(bucket: Attached, folder: str) -> list[str]:
     return [each["Key"] for each in bucket.origin.list_objects_v2(Prefix=f".amberio/{folder}/").get("Contents", ())]
 
 
+@pytest.mark.deep
 def test_multipart_objects_and_long_metadata_are_recovered_despite_a_damaged_old_version(
     old: Attached, new: Successor
 ) -> None:
@@ -68,6 +69,7 @@ def test_multipart_objects_and_long_metadata_are_recovered_despite_a_damaged_old
         wait_until(lambda: oldest in str(new.request("GET /_admin/v1/cluster").json["problems"]))
 
 
+@pytest.mark.deep
 def test_a_lost_body_is_found_by_a_dry_run_and_repaired_from_the_disks(old: Attached, new: Successor) -> None:
     client = old.clients[0]
     client.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})

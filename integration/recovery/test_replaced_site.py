@@ -189,6 +189,7 @@ def test_a_recovered_site_opens_only_when_the_longer_leases_of_the_old_site_have
     assert simulated(script, tmp_path, ONE) == ["held 1", "held 1"]
 
 
+@pytest.mark.deep
 def test_a_replaced_site_lets_only_root_keys_read_until_its_origin_is_abandoned(tmp_path: Path) -> None:
     preset = RECOVERABLE.plus(recovery={"lease_s": 0.5})
     with moto_server.running() as moto, running(Nodes(tmp_path, 1, ("--workers", "1"), preset=preset)) as old:
@@ -215,6 +216,7 @@ def test_a_replaced_site_lets_only_root_keys_read_until_its_origin_is_abandoned(
         wait_until(lambda: old.request("PUT /local/k", by="alice").status == 200)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("workers", ["1", "2"])
 def test_no_client_reads_on_an_expired_lease_while_the_origin_answers(tmp_path: Path, workers: str) -> None:
     preset = RECOVERABLE.plus(recovery={"lease_s": 0.5})

@@ -12,6 +12,7 @@ from integration.support.presets import DIRECTORY_ARCHIVE
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_a_recovered_site_keeps_objects_shipped_on_demand_up_to_date(tmp_path: Path) -> None:
     def archived() -> bytes:
         return b"".join(read_files(old.root / "archive").values())

@@ -70,6 +70,7 @@ def test_a_recovery_is_refused_exactly_if_a_cutoff_may_be_wrong(tmp_path: Path, 
     simulated(script, tmp_path, ONE, THROUGH)
 
 
+@pytest.mark.deep
 def test_the_times_of_a_directory_are_trusted_only_with_consent(tmp_path: Path) -> None:
     default = tmp_path / "default"
     archive = {"archive_type": "directory", "directory": {"path": str(default)}, "mode": "write_through"}

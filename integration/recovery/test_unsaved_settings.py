@@ -63,6 +63,7 @@ def test_a_change_is_not_acknowledged_while_a_former_origin_has_a_checkpoint_wit
     assert simulated(script, tmp_path, ONE) == 424
 
 
+@pytest.mark.deep
 def test_neither_the_revocation_of_a_key_nor_its_retry_looks_done_before_it_is_saved(tmp_path: Path) -> None:
     with moto_server.running() as moto, running(Nodes(tmp_path, 1, preset=RECOVERABLE)) as site:
         secret = next(key["secret"] for key in RECOVERABLE.keys if key["access_key_id"] == "AKIAROOT")

@@ -40,6 +40,7 @@ async def version_ids(site: IncidentSite) -> list[str]:
     )
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("step", [1, -1], ids=["newest first", "oldest first"])
 def test_a_batch_deletes_all_versions_of_a_key_with_one_load_for_each(
     step: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

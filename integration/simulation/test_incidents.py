@@ -11,11 +11,18 @@ from tracegen.amberio.targets.case import Case
 from tracegen.amberio.targets.incidents.run import INCIDENTS
 
 QUICK: Final = ("node-with-a-failed-disk-is-replaced",)
+SLOW: Final = {
+    *("archived-stripe-is-lost", "changes-wait", "checkpoint-is-kept-whole", "checkpoint-moves"),
+    *("evicted-body-is-tagged", "key-outlasts-checkpoint", "nothing-leaks-with-an-origin"),
+    *("nothing-leaks-with-stripes", "objects-are-left", "operators-race", "origin-is-indexed", "origin-is-moved"),
+    *("outdated-checkpoint-is-replaced", "settings-are-saved", "tables-are-written-through", "tables-have-their-files"),
+    *("tombstones-are-evicted", "versions-arrive-in-order", "versions-follow-their-bucket", "volumes-come-back"),
+    *("write-back-states-its-time", "write-races-with-expiry"),
+}
+MARKS: Final = dict.fromkeys(QUICK, ()) | dict.fromkeys(SLOW, (pytest.mark.deep,))
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.gate) for name in INCIDENTS]
-)
+@pytest.mark.parametrize("name", [pytest.param(name, marks=MARKS.get(name, pytest.mark.gate)) for name in INCIDENTS])
 def test_the_unmutated_server_keeps_its_promise(name: str, tmp_path: Path, is_small: bool) -> None:
     for seed in (1,) if is_small else (1, 2):
         assert run_case(Case(seed, "incidents", name), tmp_path).found == ()

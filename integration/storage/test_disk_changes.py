@@ -170,6 +170,7 @@ def test_a_node_that_began_with_one_disk_moves_to_another_while_it_serves(
         assert {"admin_add_disk", "admin_drain_disk"} <= audited
 
 
+@pytest.mark.deep
 def test_the_disk_of_the_log_tier_is_drained_after_a_restart(tmp_path: Path) -> None:
     unshipped = {"ship_every_s": 3600, "hot_bytes": 10**8}
     with running(Logged(tmp_path, 1, disk_names=("a", "b"), replication=SLOTS, settings=unshipped)) as nodes:
@@ -182,6 +183,7 @@ def test_the_disk_of_the_log_tier_is_drained_after_a_restart(tmp_path: Path) -> 
         assert contents(nodes.client()) == {"k": b"logged"}
 
 
+@pytest.mark.deep
 def test_only_an_empty_directory_of_its_own_becomes_a_disk(tmp_path: Path) -> None:
     with running(cluster(tmp_path, 2, "a", more={"archive": DIRECTORY_ARCHIVE})) as nodes:
         own, used = nodes.disk("n1") / "a", tmp_path / "used"
@@ -219,6 +221,7 @@ def test_only_an_empty_directory_of_its_own_becomes_a_disk(tmp_path: Path) -> No
         assert "add `weight: 1` to n1" in nodes.log("n1")
 
 
+@pytest.mark.deep
 def test_one_node_with_six_disks_survives_the_loss_of_two_and_then_of_two_more(tmp_path: Path) -> None:
     with running(cluster(tmp_path, 1, *SIX, more=RS_4_2)) as nodes:
         objects, home = Objects(nodes), nodes.disk("n1")
@@ -352,6 +355,7 @@ def test_empty_mount_points_do_not_replace_disks_whose_data_would_be_lost(tmp_pa
         nodes.wait_for("healthy")
 
 
+@pytest.mark.deep
 def test_the_advice_for_a_disk_of_garbage_brings_back_its_data_from_the_other_disks(tmp_path: Path) -> None:
     with running(cluster(tmp_path, 1, *SIX, more=RS_4_2)) as nodes:
         objects, damaged = Objects(nodes), nodes.disk("n1") / "b"
@@ -367,6 +371,7 @@ def test_the_advice_for_a_disk_of_garbage_brings_back_its_data_from_the_other_di
         objects.check()
 
 
+@pytest.mark.deep
 def test_a_node_starts_with_the_cluster_record_of_any_disk_and_reports_a_new_one_that_it_cannot_read(
     tmp_path: Path,
 ) -> None:
@@ -425,6 +430,7 @@ def test_a_node_writes_through_without_its_failed_disk_and_tlc_accepts_that(moto
         assert any('"RestartWithoutDisk"' in file.read_text() for file in tmp_path.glob("traces/n2*"))
 
 
+@pytest.mark.deep
 def test_an_origin_is_administered_through_a_node_with_a_failed_disk(moto: Moto, tmp_path: Path) -> None:
     with running(cluster(tmp_path, 3, "a", "b")) as nodes:
         bucket, keys = attached(nodes, moto, mode="write_through"), [f"k{number}" for number in range(8)]

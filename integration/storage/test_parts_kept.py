@@ -93,6 +93,7 @@ def see_a_part_collected(nodes: KeepingNodes, path: str) -> None:
     wait_until(lambda: all(nodes.counted(node, "amberio_gc")["passes"] > passes[node] for node in nodes.names))
 
 
+@pytest.mark.deep
 def test_only_unreferenced_parts_are_collected_after_the_grace_period(nodes: KeepingNodes) -> None:
     kept, older = LARGE + b"kept", LARGE + b"older"
     assert nodes.put("n1", "stays", kept).status == 201

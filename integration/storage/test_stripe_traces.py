@@ -25,7 +25,7 @@ WRONG_AT_THE_END: Final = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_stripe_is_stored_before_its_head_and_deleted_by_the_present_epoch(tmp_path: Path) -> None:
     lines: list[Event] = [{"event": "Start"}]
     last = {}

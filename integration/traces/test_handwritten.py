@@ -26,6 +26,7 @@ pytestmark = pytest.mark.gate
 TIMEOUT_S = 300.0
 
 
+@pytest.mark.deep
 def test_valid_traces_are_accepted_by_the_spec(tmp_path: Path) -> None:
     run = write(tmp_path / "run", [(trace.path, trace.behaviour()) for trace in tiering_traces()])
     verdict = verify(run, Options())
@@ -39,12 +40,14 @@ def test_valid_traces_are_accepted_by_the_spec(tmp_path: Path) -> None:
     assert with_an_origin.isdisjoint(verdict.replay.never_taken)
 
 
+@pytest.mark.deep
 def test_valid_traces_are_valid_by_the_schema_of_traces(tmp_path: Path) -> None:
     run = write(tmp_path / "run", [(trace.path, trace.behaviour()) for trace in tiering_traces()])
     lines = [line for file in (run / "traces").glob("*.ndjson") for line in file.read_text().splitlines()]
     assert [problem for line in lines for problem in schema.faults(json.loads(line))][:10] == []
 
 
+@pytest.mark.deep
 def test_each_forged_trace_is_refused_for_one_condition_only(tmp_path: Path) -> None:
     forged = tiering_forgeries()
     run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
@@ -62,6 +65,7 @@ def test_each_forged_trace_is_refused_for_one_condition_only(tmp_path: Path) -> 
     assert wrong == []
 
 
+@pytest.mark.deep
 def test_each_forged_trace_is_refused_at_its_end(tmp_path: Path) -> None:
     forged = tiering_forgeries()
     run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])

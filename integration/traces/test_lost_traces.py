@@ -141,12 +141,14 @@ def refusals(verdict: Verdict) -> str:
     return " ".join(f"{refusal.name} {refusal.explanation}" for refusal in refusals_of(verdict))
 
 
+@pytest.mark.deep
 def test_a_valid_run_with_a_lost_disk_is_accepted_and_has_every_recovery_event(baseline: Path) -> None:
     verdict = verify(baseline, Options())
     assert verdict.status == "accepted", refusals(verdict)
     assert {line["event"] for lines in read(baseline).values() for line in lines} >= OF_A_LOST_DISK
 
 
+@pytest.mark.deep
 def test_one_of_two_nodes_loses_its_disk_and_gets_back_every_write_that_both_had(tmp_path: Path) -> None:
     """By default, each write needs both. The clients' histories are checked, and what each node has in the end."""
     lines = [line for lines in read(run_of(2, tmp_path)).values() for line in lines]

@@ -56,7 +56,7 @@ def refused_events(folder: Path, builders: Sequence[MoveBuilder]) -> dict[str, s
     return checked.refused
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_move_finishes_only_after_its_copies_and_answers_count_only_in_their_epoch(tmp_path: Path) -> None:
     builders = [MoveBuilder(path) for path in ("valid", "early", "skipping", "reader", "writer", "dissenting")]
     valid, early, skipping, reader, writer, dissenting = builders
@@ -81,7 +81,7 @@ def test_a_move_finishes_only_after_its_copies_and_answers_count_only_in_their_e
     assert refused == {path: entry.id for path, entry in wrong.items()}
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_slot_is_received_only_after_a_quorum_of_its_source_has_durably_entered_the_move(tmp_path: Path) -> None:
     unfenced, few, volatile = builders = [MoveBuilder(path) for path in ("unfenced", "few", "volatile")]
     for trace in builders:

@@ -128,6 +128,7 @@ def test_traces_of_nodes_that_disagree_on_their_cluster_are_not_one_run(run: Pat
         load(run, MANIFEST)
 
 
+@pytest.mark.deep
 def test_a_run_whose_history_lost_lines_is_refused(run: Path) -> None:
     write_fields(run, read_fields(run)[:-1])
     # the simulator writes run.json in the same way as other backends (execute)
@@ -135,6 +136,7 @@ def test_a_run_whose_history_lost_lines_is_refused(run: Path) -> None:
     assert verdict.status == "refused" and "run.json counts" in problems_of(verdict)[0]
 
 
+@pytest.mark.deep
 def test_a_missing_stop_event_after_a_clean_shutdown_is_reported(run: Path) -> None:
     file = max((run / "traces").glob("n1.*.ndjson"))
     file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))

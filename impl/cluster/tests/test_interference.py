@@ -123,7 +123,7 @@ edits = st.one_of(
 )
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @settings(max_examples=40, deadline=None)
 @given(edits, st.booleans())
 @example(flip(0, 0), False)  # a record that claims to be longer by 16 MiB

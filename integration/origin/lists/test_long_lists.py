@@ -106,6 +106,7 @@ def test_warming_continues_its_own_listing_and_no_earlier_one(mode: str, tmp_pat
         play(tmp_path, mode, script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("pause_s", [90, 1000])
 def test_a_list_shows_an_object_that_is_shipped_and_evicted_between_its_pages(pause_s: int, tmp_path: Path) -> None:
     """The object is older than the list, but the origin's snapshot lacks it. No index corrects a list of versions."""

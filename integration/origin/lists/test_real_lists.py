@@ -87,6 +87,7 @@ def compare(store: Any, tree: dict[str, int], size: int, home: Path) -> None:
         assert names(client) == keys and [client.get(key) for key in keys] == [key.encode() for key in keys]
 
 
+@pytest.mark.deep
 def test_lists_reads_warm_recover_and_detach_find_what_a_direct_client_finds(
     store: Any, is_small: bool, tmp_path: Path
 ) -> None:
@@ -106,6 +107,7 @@ def test_a_tree_of_several_full_responses_is_listed_warmed_recovered_and_detache
     compare(store, LARGE_TREE, 1000, tmp_path)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("store", STORES[1:], indirect=True)
 def test_the_last_page_of_a_list_undoes_no_write_since_the_first(store: Any, nodes: Nodes) -> None:
     client = attach(nodes, filled(store, keys := keys_of(LARGE_TREE))).clients[0]

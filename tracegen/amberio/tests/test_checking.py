@@ -45,6 +45,7 @@ def test_the_resident_tlc_replays_every_event(run: RunPaths) -> None:
     assert {"Propose", "Accept", "Acknowledge"} <= {action for action, *_ in reached}
 
 
+@pytest.mark.deep
 def test_refusals_are_the_same_failure_only_if_the_same_condition_is_false(run: RunPaths, tmp_path: Path) -> None:
     def failure(node: str, **fields: object) -> set[str]:
         copy = forged(run, tmp_path / "-".join((node, *fields)), node, lambda line: line.update(fields))
@@ -61,6 +62,7 @@ def test_a_malformed_trace_counts_against_the_server(run: RunPaths, tmp_path: Pa
     assert [each.name for each in verdict.check("trace").anomalies] == [MALFORMED]
 
 
+@pytest.mark.deep
 def test_beside_a_log_the_stop_of_a_node_is_looked_for_in_its_own_trace(run: RunPaths, tmp_path: Path) -> None:
     shutil.copytree(run.traces, (cached := RunPaths(tmp_path)).traces)
     described = {"manifest": "spec/cache/manifest.toml", "traces_only": True, "stopped": ["n1", "n9"]}
@@ -75,6 +77,7 @@ def test_a_run_fails_if_tlc_crashes(run: RunPaths, monkeypatch: pytest.MonkeyPat
     assert check_run(run)[0].refused_by == ("harness",)
 
 
+@pytest.mark.deep
 def test_the_traces_beside_a_log_are_replayed_once_by_the_manifest_that_fits_them(
     run: RunPaths, tmp_path: Path
 ) -> None:

@@ -29,6 +29,7 @@ def with_the_scenario(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("overlap.toml").write_text(OVERLAP)
 
 
+@pytest.mark.deep
 def test_the_faults_of_a_file_overlap_and_so_do_those_of_its_replay() -> None:
     done = tracegen("run", "overlap.toml", "--out", "run")
     assert done.exit_code == 0, done.output

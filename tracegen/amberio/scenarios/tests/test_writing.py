@@ -110,6 +110,7 @@ def scenarios_in(api: str, versioning: str) -> st.SearchStrategy[AmberioScenario
 SCENARIOS = st.one_of(scenarios_in("native", "off"), *(scenarios_in("s3", versioning) for versioning in VERSIONING))
 
 
+@pytest.mark.deep
 @given(SCENARIOS)
 def test_generated_scenarios_survive_a_round_trip_through_a_file(scenario: AmberioScenario) -> None:
     assert read_again(scenario) == scenario

@@ -11,6 +11,7 @@ pytestmark = pytest.mark.gate
 SECTOR = {"start": 0, "end": 512, "content": Content(1, 512)}
 
 
+@pytest.mark.deep
 def test_a_quota_that_is_set_again_counts_what_was_written_without_it() -> None:
     replay(
         Setup(1),
@@ -52,6 +53,7 @@ def test_a_list_of_traces_is_refused_and_not_unavailable_if_tracing_is_off() -> 
     replay(Setup(1), Step(1, "root", "admin:ListTraces"))
 
 
+@pytest.mark.deep
 def test_the_durability_of_an_object_shows_the_shards_of_a_version_that_has_left_its_head() -> None:
     replay(
         Setup.named(54, 3, "erasure,versioning"),
@@ -63,6 +65,7 @@ def test_the_durability_of_an_object_shows_the_shards_of_a_version_that_has_left
     )
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("eviction", ["evicted_bodies", "evicted_bodies,forgotten_registers"])
 def test_a_body_that_only_the_origin_has_needs_no_conversion(eviction: str) -> None:
     replay(
@@ -76,6 +79,7 @@ def test_a_body_that_only_the_origin_has_needs_no_conversion(eviction: str) -> N
     )
 
 
+@pytest.mark.deep
 def test_the_durability_report_finds_an_object_that_only_the_origin_has() -> None:
     existing = [{"Key": "a", "Body": b"theirs"}]
     replay(

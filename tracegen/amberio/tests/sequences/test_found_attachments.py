@@ -21,6 +21,7 @@ def attach(number: int, *existing: Document) -> Step:
     return Step(number, "root", "operator:AttachExclusive", bucket="photos", **origin)
 
 
+@pytest.mark.deep
 def test_a_deletion_from_before_the_attachment_hides_no_object_from_a_detach() -> None:
     replay(
         Setup(1, 1, ("collection", "exclusive_origins")),
@@ -32,6 +33,7 @@ def test_a_deletion_from_before_the_attachment_hides_no_object_from_a_detach() -
     )
 
 
+@pytest.mark.deep
 def test_a_deletion_at_a_former_origin_causes_no_conflict_at_the_next_origin() -> None:
     replay(
         Setup(1, 1, ("collection", "exclusive_origins")),
@@ -46,6 +48,7 @@ def test_a_deletion_at_a_former_origin_causes_no_conflict_at_the_next_origin() -
     )
 
 
+@pytest.mark.deep
 def test_a_put_over_a_deletion_at_a_former_origin_keeps_the_generation_of_its_response() -> None:
     replay(
         Setup(1, 1, ("native", "exclusive_origins")),

@@ -25,6 +25,7 @@ def test_garbage_is_not_reported_as_damaged_because_an_upload_has_the_same_bytes
     )
 
 
+@pytest.mark.deep
 def test_a_node_that_every_quorum_needs_recovers_although_bodies_are_evicted() -> None:
     replay(
         Setup.named(1, 3, "repairs,membership,evicted_bodies"),

@@ -9,6 +9,7 @@ from tracegen.amberio.sequences.run import replay
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_a_rotation_is_refused_until_all_nodes_encrypt_with_the_new_key() -> None:
     replay(
         Setup(1, 3, ("key_rotation",)),
@@ -17,6 +18,7 @@ def test_a_rotation_is_refused_until_all_nodes_encrypt_with_the_new_key() -> Non
     )
 
 
+@pytest.mark.deep
 def test_the_origin_index_continues_after_the_upload_of_a_long_key() -> None:
     replay(
         Setup(1, 1, ("archive", "write_back", "small_limits")),
@@ -25,6 +27,7 @@ def test_the_origin_index_continues_after_the_upload_of_a_long_key() -> None:
     )
 
 
+@pytest.mark.deep
 def test_a_node_that_first_starts_after_it_was_added_does_not_begin_an_origin() -> None:
     replay(
         Setup(seed=1, nodes=3, features=("archive", "write_back", "backups", "site_loss", "membership")),
@@ -34,6 +37,7 @@ def test_a_node_that_first_starts_after_it_was_added_does_not_begin_an_origin() 
     )
 
 
+@pytest.mark.deep
 def test_a_spare_that_was_never_added_need_not_fence_a_lost_disk() -> None:
     steps = Step(1, "alice", "s3:CreateBucket", Bucket="photos"), Step(2, "root", "operator:ReplaceDisk", node="n2")
     replay(Setup(1, 3, ("repairs", "membership")), *steps)

@@ -10,6 +10,7 @@ from tracegen.amberio.sequences.run import replay
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_the_origin_index_does_not_show_the_keys_of_a_former_bucket_to_a_logged_one_of_its_name() -> None:
     replay(
         Setup(1, 1, ("archive", "log_tier")),
@@ -23,6 +24,7 @@ def test_the_origin_index_does_not_show_the_keys_of_a_former_bucket_to_a_logged_
     )
 
 
+@pytest.mark.deep
 def test_a_copied_part_is_listed_with_the_time_that_its_response_had() -> None:
     upload: Document = {"Bucket": "photos", "Key": "a", "UploadId": Chosen(3, "UploadId")}
     source = {"Bucket": "photos", "Key": "a"}
@@ -35,6 +37,7 @@ def test_a_copied_part_is_listed_with_the_time_that_its_response_had() -> None:
     )
 
 
+@pytest.mark.deep
 def test_a_recovered_cluster_knows_that_it_has_buckets_in_a_log() -> None:
     replay(
         Setup(1, 1, ("archive", "write_through", "log_tier", "backups", "site_loss")),
@@ -65,6 +68,7 @@ def test_a_streamed_copy_into_a_shared_bucket_gets_the_requested_checksum() -> N
     )
 
 
+@pytest.mark.deep
 def test_an_object_is_left_to_the_origin_if_it_has_no_other_version_now() -> None:
     origin: Document = {"url": "s3://sites/one/", "mode": "write_through", "existing": []}
     replay(
@@ -82,6 +86,7 @@ def test_an_object_is_left_to_the_origin_if_it_has_no_other_version_now() -> Non
     )
 
 
+@pytest.mark.deep
 def test_the_origin_gets_the_deletes_that_it_missed_while_a_bucket_was_attached() -> None:
     replay(
         Setup(1, 3, ("archive", "write_through", "origins", "versioning", "site_loss")),
@@ -94,6 +99,7 @@ def test_the_origin_gets_the_deletes_that_it_missed_while_a_bucket_was_attached(
     )
 
 
+@pytest.mark.deep
 def test_an_evicted_version_is_not_reported_lost_after_its_key_is_rotated() -> None:
     """The rotating node also ships versions of which it is no replica. Their replicas learn that seconds later."""
     put: Document = {"Bucket": "photos", "ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "payroll"}
@@ -108,6 +114,7 @@ def test_an_evicted_version_is_not_reported_lost_after_its_key_is_rotated() -> N
     )
 
 
+@pytest.mark.deep
 def test_a_flush_does_not_report_an_object_as_refused_because_its_queue_is_full() -> None:
     """This seed draws a `path_queue_max` of 1. The shipments of an object and of its version then fill the queue."""
     steps = [
@@ -124,6 +131,7 @@ def test_a_flush_does_not_report_an_object_as_refused_because_its_queue_is_full(
     replay(Setup(9101105, 1, ("versioning", "small_limits", "exclusive_origins", "native_versions")), *steps)
 
 
+@pytest.mark.deep
 def test_a_recovered_version_that_was_shipped_in_parts_is_verified_after_it_is_restored() -> None:
     replay(
         Setup(9104016, 1, ("archive", "write_through", "versioning", "site_loss")),
@@ -161,6 +169,7 @@ def test_the_model_allows_a_key_to_stay_absent_after_its_prefix_is_evicted() -> 
     )
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mode", "sse"), [("write_through", "none"), ("write_back", "none"), ("write_back", "aws:kms")]
 )
@@ -177,6 +186,7 @@ def test_a_sequence_continues_after_altered_shipments_have_quarantined_an_object
     )
 
 
+@pytest.mark.deep
 def test_the_transition_of_a_recovered_object_survives_another_loss_of_the_site() -> None:
     transition = {"Date": Moment(0), "StorageClass": "STANDARD_IA"}
     rule = {"ID": "cold", "Status": "Enabled", "Filter": {"ObjectSizeGreaterThan": 1}, "Transitions": [transition]}

@@ -32,6 +32,7 @@ BUCKET, FIRST, SECOND = "photos", "s3://sites/first/", "s3://sites/second/"
 A_WHILE_S = 10
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_versioned", [False, True])
 @pytest.mark.parametrize("is_unfinished", [False, True])
 def test_the_next_owner_of_a_name_gets_nothing_of_an_abandoned_bucket(is_versioned: bool, is_unfinished: bool) -> None:
@@ -71,6 +72,7 @@ def test_stale_copies_in_the_origin_are_kept_but_not_shown(is_versioned: bool, h
     follow(script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_versioned", [False, True])
 def test_an_object_that_is_deleted_during_a_detach_is_not_fetched_again(is_versioned: bool) -> None:
     async def script(site: Site) -> None:
@@ -87,6 +89,7 @@ def test_an_object_that_is_deleted_during_a_detach_is_not_fetched_again(is_versi
     follow(script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_forged", [False, True])
 def test_only_signed_acls_of_labels_and_records_come_back(is_forged: bool) -> None:
     async def script(site: Site) -> None:
@@ -106,6 +109,7 @@ def test_only_signed_acls_of_labels_and_records_come_back(is_forged: bool) -> No
     follow(script)
 
 
+@pytest.mark.deep
 def test_a_detach_brings_back_what_a_lost_site_had_not_yet_moved_out_of_the_origin() -> None:
     async def script(site: Site) -> None:
         await site.fill("stuck", is_versioned=False)
@@ -120,6 +124,7 @@ def test_a_detach_brings_back_what_a_lost_site_had_not_yet_moved_out_of_the_orig
     follow(script)
 
 
+@pytest.mark.deep
 def test_a_site_that_is_lost_while_it_leaves_an_origin_keeps_its_versions() -> None:
     async def script(site: Site) -> None:
         await site.fill(is_versioned=True)
@@ -136,6 +141,7 @@ def test_a_site_that_is_lost_while_it_leaves_an_origin_keeps_its_versions() -> N
     follow(script, "directory_archive")  # its ETags are not those of the origin
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_versioned", [False, True])
 def test_what_is_deleted_during_a_move_stays_deleted(is_versioned: bool) -> None:
     async def script(site: Site) -> None:
@@ -157,6 +163,7 @@ def test_what_is_deleted_during_a_move_stays_deleted(is_versioned: bool) -> None
     follow(script)
 
 
+@pytest.mark.deep
 def test_an_object_is_left_to_its_origin_although_it_once_had_many_versions() -> None:
     async def script(site: Site) -> None:
         await site.fill(is_versioned=True)

@@ -66,5 +66,6 @@ class OneNode(RuleBasedStateMachine):
 OPTIONS = settings(stateful_step_count=100, suppress_health_check=list(HealthCheck))
 
 
+@pytest.mark.deep
 def test_a_node_does_what_the_model_says(is_small: bool) -> None:
     run_state_machine_as_test(OneNode, settings=settings(OPTIONS, max_examples=5 if is_small else 500))

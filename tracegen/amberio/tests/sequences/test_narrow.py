@@ -39,7 +39,7 @@ def test_a_run_has_its_focus_and_the_features_that_the_focus_needs_and_wants() -
         assert {"s3:PutObjectLegalHold", "object_lock", "versioning", "small_cache", "origins"} <= set(traits)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_run_prepares_its_focus_and_takes_it_again_and_again() -> None:
     generators = [NarrowGenerator(seed, 1, ["s3:PutObjectLegalHold"]) for seed in range(3)]
     observed = [each for generator in generators for each in run_sequence(generator.setup, generator).observed]

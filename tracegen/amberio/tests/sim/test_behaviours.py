@@ -28,6 +28,7 @@ def test_the_protocol_follows_every_behaviour_of_its_spec(behaviours: Behaviours
     assert mismatches("register", behaviours) == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("spec", [*SERVICES, "versions"])
 def test_a_service_follows_every_behaviour_of_its_spec(spec: str) -> None:
     assert mismatches(spec, walk(spec, BEHAVIOURS_OF.get(spec, BEHAVIOURS), 1)) == []

@@ -23,6 +23,7 @@ from tracegen.amberio.targets.incidents.site import Incident, IncidentSite
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("overwrites", [2, CHECKS_MAX])
 def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, overwrites: int

@@ -286,7 +286,7 @@ def test_corruption_is_found_by_a_whole_read() -> None:
 # -- the server's own rules, in virtual time
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("outage", ("refuses", "silent"))
 def test_ten_minutes_of_outage_cost_few_requests_and_end_soon_after_it(outage: Any) -> None:
     world = World()

@@ -32,7 +32,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> RunPaths:
     return simulated(Case(1, scenario="shared-origin"), tmp_path_factory.mktemp("shared"))
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(run: RunPaths, tmp_path: Path) -> None:
     again = simulated(Case(1, scenario="shared-origin"), tmp_path)
     assert again.cache_trace.read_bytes() == run.cache_trace.read_bytes()

@@ -70,6 +70,7 @@ def is_about_other_modules(name: str) -> bool:
     return is_shared_abstraction or "== INSTANCE " in text or any(name == each.explore for each in MANIFESTS)
 
 
+@pytest.mark.deep
 def test_every_module_is_replayed_or_driven() -> None:
     untied = MODULES.keys() - ties()["replayed"] - ties()["driven"]
     assert sorted(name for name in untied if not is_about_other_modules(name)) == []
@@ -86,6 +87,7 @@ def test_every_manifest_is_used_for_runs_of_the_code() -> None:
     assert {each.path.resolve() for each in MANIFESTS} - used == set()
 
 
+@pytest.mark.deep
 def test_the_readme_says_how_the_first_module_of_each_row_is_tied() -> None:
     table = (specs() / "README.md").read_text().partition("| tied to the code |")[2].partition("\n\n")[0]
     stated = dict(re.findall(r"^\| \[`(\w+)`.*\| ([^|]+) \|$", table, re.MULTILINE))

@@ -31,7 +31,7 @@ async def lose_and_restore(site: IncidentSite) -> None:
     site.bodies |= {"lost": None, "undone": None}
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_each_part_of_a_run_is_kept_and_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run, "INCIDENTS", {"parts": Incident(lose_and_restore, ClusterShape(1, 1, 1, slots=1))})
     result = run_case(Case(1, "incidents", "parts"), tmp_path, keep=True)
@@ -53,7 +53,7 @@ async def add_a_spare_that_lost_its_disk(site: IncidentSite) -> None:
     await asyncio.gather(site.cluster.start_node("n4"), site.membership.follow("replace n3 n4; finalize"))
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_spare_that_lost_its_disk_begins_a_new_trace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     incident = Incident(add_a_spare_that_lost_its_disk, ClusterShape(nodes=4, spares=1, slots=1))
     monkeypatch.setattr(run, "INCIDENTS", {"spare": incident})
