@@ -28,7 +28,7 @@ MANIFESTS: Final = [
     str(path.relative_to(SPECS)) for path in sorted(SPECS.rglob("*.toml")) if "event" in tomllib.loads(path.read_text())
 ]
 WITH_STATE: Final = [name for name in MANIFESTS if name != "retention/manifest.toml"]
-GATE_MODELS: Final = [
+SMALL_MODELS: Final = [
     model for suite in read_suites(SPECS).values() for model in suite.models if model not in suite.long_models
 ]
 
@@ -43,10 +43,10 @@ def source_of(model: BoundedModel) -> tla_source.Source:
 
 
 def modelled(source: tla_source.Source) -> set[str]:
-    """Return the definitions of a trace module that are part of the specification of a gate model."""
+    """Return the definitions of a trace module that are part of the specification of a small model."""
     specs = {path.relative_to(SPECS).parts[0] for path in SPECS.rglob("*.tla") if path.stem in source.texts}
     found = set()
-    for model in GATE_MODELS:
+    for model in SMALL_MODELS:
         if model.config.relative_to(SPECS).parts[0] in specs:
             own = source_of(model)
             used = own.used_by([model.specification])
@@ -85,7 +85,7 @@ def additions_to_next(name: str) -> Iterator[tuple[BoundedModel, set[str]]]:
     replayed = driver_of(manifest).source
     shared = temporal.specification(replayed, replayed.named((manifest.spec or manifest.refines[0]).specification)).next
     assert shared is not None
-    for model in (each for each in GATE_MODELS if each.config.is_relative_to(manifest.path.parent)):
+    for model in (each for each in SMALL_MODELS if each.config.is_relative_to(manifest.path.parent)):
         source = source_of(model)
         step = temporal.specification(source, source.named(model.specification)).next
         if step and source.definitions.get(shared.name) == replayed.definitions[shared.name]:
@@ -114,7 +114,7 @@ def test_each_replay_checks_an_invariant(name: str) -> None:
 @pytest.mark.parametrize("name", MANIFESTS)
 def test_a_definition_is_replaced_only_as_in_a_gate_model_with_invariants(name: str) -> None:
     driver = driver_of(manifests.read(SPECS / name))
-    configs = (model.config.read_text() for model in GATE_MODELS if model.invariants)
+    configs = (model.config.read_text() for model in SMALL_MODELS if model.invariants)
     checked = {pair for config in configs for pair in tlc_config.assignments(config).items()}
     assert replaced_definitions(driver.source, driver.config).items() - checked == set()
 
@@ -124,7 +124,7 @@ def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all
     manifest = manifests.read(SPECS / name)
     replayed = driver_of(manifest).source.definitions
     for refinement in (each for each in manifest.refines if each.model):
-        [model] = [each for each in GATE_MODELS if each.config.samefile(manifest.path.parent / refinement.model)]
+        [model] = [each for each in SMALL_MODELS if each.config.samefile(manifest.path.parent / refinement.model)]
         source = source_of(model)
         for formula, operators in (("AnyInit", {refinement.init}), ("AnyStep", set(refinement.actions))):
             assert formula in source.used_by([model.specification])
