@@ -1,4 +1,4 @@
-"""A trace that one of our manifests accepts is a behaviour of a specification that the gate's models check.
+"""A trace that one of our manifests accepts is a behaviour of a specification that small models check.
 
 test_specs.py runs the models. These tests check the links between the manifests and the models.
 """
@@ -80,7 +80,7 @@ def beside(source: tla_source.Source, step: Expression, shared: str) -> Iterator
 
 
 def additions_to_next(name: str) -> Iterator[tuple[BoundedModel, set[str]]]:
-    """Yield each gate model that takes the very Next of a manifest, with the conjuncts that it adds."""
+    """Yield each small model that takes the very Next of a manifest, with the conjuncts that it adds."""
     manifest = manifests.read(SPECS / name)
     replayed = driver_of(manifest).source
     shared = temporal.specification(replayed, replayed.named((manifest.spec or manifest.refines[0]).specification)).next
@@ -94,7 +94,7 @@ def additions_to_next(name: str) -> Iterator[tuple[BoundedModel, set[str]]]:
 
 
 @pytest.mark.parametrize("name", [name for name in WITH_STATE if name != "register/manifest.toml"])
-def test_a_gate_model_takes_the_replayed_next_with_only_history_and_the_listed_assumptions(name: str) -> None:
+def test_a_small_model_takes_the_replayed_next_with_only_history_and_the_listed_assumptions(name: str) -> None:
     """The register's Next is too large for that, so its models take kinds of steps, and its refinement has a model."""
     assumptions = manifests.read(SPECS / name).assumptions.keys()
     found = [(model, added) for model, added in additions_to_next(name) if model.invariants]
@@ -112,7 +112,7 @@ def test_each_replay_checks_an_invariant(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", MANIFESTS)
-def test_a_definition_is_replaced_only_as_in_a_gate_model_with_invariants(name: str) -> None:
+def test_a_definition_is_replaced_only_as_in_a_small_model_with_invariants(name: str) -> None:
     driver = driver_of(manifests.read(SPECS / name))
     configs = (model.config.read_text() for model in SMALL_MODELS if model.invariants)
     checked = {pair for config in configs for pair in tlc_config.assignments(config).items()}
@@ -120,7 +120,7 @@ def test_a_definition_is_replaced_only_as_in_a_gate_model_with_invariants(name: 
 
 
 @pytest.mark.parametrize("name", [name for name in MANIFESTS if manifests.read(SPECS / name).refines])
-def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all_arguments(name: str) -> None:
+def test_the_model_of_a_refinement_is_small_and_applies_each_action_to_all_arguments(name: str) -> None:
     manifest = manifests.read(SPECS / name)
     replayed = driver_of(manifest).source.definitions
     for refinement in (each for each in manifest.refines if each.model):
