@@ -21,13 +21,13 @@ from pathlib import Path
 from typing import Final
 
 from checker.verdict.identity import Identity
+from tracegen.amberio import TEST_FILE
 from tracegen.amberio.cluster.checking import FailedRun, own_cpu_s
 from tracegen.amberio.mutants.process import mutants_here
 from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.search.shrink.shrinking import BUDGET_S, shrink
-from tracegen.amberio.sequences.workload import TEST_FILE
 from tracegen.amberio.targets.case import Case, RunResult
 from tracegen.amberio.targets.table import find_target
 from tracegen.core.ddmin import ddmin

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from tracegen.amberio import TEST_FILE
 from tracegen.amberio.cluster.deployment.interface import Deployment
 from tracegen.amberio.model.oracle import Mismatch
 from tracegen.amberio.model.patterns import ANY
@@ -14,7 +15,6 @@ from tracegen.amberio.sequences.generator import Generator, Steps
 from tracegen.core.errors import HarnessError
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 
-TEST_FILE: Final = "test_sequence.py"
 _IMPORTS: Final = {
     "model.patterns": ("ANY",),
     "model.rules.select": ("Records",),
