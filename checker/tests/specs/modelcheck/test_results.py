@@ -68,7 +68,8 @@ def test_a_row_is_stale_exactly_if_the_model_changes(
     recorder(specs).record(HELD)
     edit(specs, file, old, new)
     assert is_current(specs) != is_stale
-    assert ("stale" in results.results_page(specs)) == is_stale
+    (row,) = (line for line in results.results_page(specs).splitlines() if line.startswith("| deep |"))
+    assert ("stale" in row) == is_stale
 
 
 def test_a_search_that_did_not_end_leaves_no_row_and_a_violation_deletes_the_row(specs: Path) -> None:
