@@ -15,7 +15,7 @@ from checker.verdict.identity import Identity
 from tracegen.amberio.model.patterns import ANY
 from tracegen.amberio.model.steps import Moment, Step
 from tracegen.amberio.scenarios.scenario import AmberioScenario
-from tracegen.amberio.search import exploration, regression, repeating, simulated
+from tracegen.amberio.search import exploration, regression, repeating
 from tracegen.amberio.search.aiming import index
 from tracegen.amberio.search.exploration import MeasuredRun
 from tracegen.amberio.search.profiles import Profile
@@ -185,8 +185,8 @@ def test_only_a_test_that_shows_its_finding_is_written(
     fake.problems = ["a", "b"]
     monkeypatch.setattr(repeating, "run_pytest", toy_pytest)
     monkeypatch.setattr(signal, "alarm", lambda _: 0)
-    monkeypatch.setattr(simulated, "whole_tests", lambda *_: iter(["steps", "seed"]))
-    monkeypatch.setattr(simulated, "shrunk_tests", lambda *_: iter(["small"]))
+    monkeypatch.setattr("tracegen.amberio.search.simulated.whole_tests", lambda *_: iter(["steps", "seed"]))
+    monkeypatch.setattr("tracegen.amberio.search.simulated.shrunk_tests", lambda *_: iter(["small"]))
     (earlier := tmp_path / "test_store_5.py").write_text("of an earlier search")
     code, report = search(tmp_path, "--max-runs=1", "--seed=5", "--target=store")
     tests = [each["test"] for each in report["findings"]]
