@@ -109,7 +109,7 @@ def sim_command(
 
 
 def _on_mutant(report: SearchReport, as_json: bool) -> Verdict:
-    """Return the verdict on a sweep with a deliberate bug, which some run must catch, and print what it means."""
+    """Print whether a run has caught the mutant, and return a verdict that is accepted only if one has."""
     reasons = list(report.verdict().reasons)
     if reasons:
         return Verdict(run="sim", checks=[Check("mutant", reasons=reasons)])
