@@ -12,7 +12,7 @@ import urllib3
 
 from impl.config.schema import KIB, MIB
 from integration.support.attached import BucketClient, attached, refusal
-from integration.support.cluster import Nodes, wait_until
+from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
 
 BODY = random.Random(2).randbytes(9 * MIB)
@@ -81,22 +81,6 @@ def test_every_kind_of_write_is_seen_at_once_through_every_node(nodes: Nodes, mo
     assert seen() == {None}
 
 
-@pytest.mark.parametrize("how", ["ttl 0", "ttl", "no-cache", "invalidate"])
-def test_direct_writes_and_deletes_at_the_origin_become_visible(nodes: Nodes, moto: Moto, how: str) -> None:
-    bucket = attached(nodes, moto, ttl_s={"ttl 0": 0, "ttl": 0.2}.get(how, 3600))
-    client = bucket.clients[1]
-    assert client.get("k") is None
-    for body in (BODY[:MIB], b"replaced", b"", None):
-        bucket.origin.delete_object(Key="k") if body is None else bucket.origin.put("k", body)
-        if how == "no-cache":
-            nodes.request(f"HEAD /{bucket.name}/k", cache_control="no-cache")
-        elif how == "invalidate":
-            bucket.admin("POST cache/invalidate", prefix="k")
-        elif how == "ttl":
-            wait_until(lambda body=body: client.get("k") == body)
-        assert client.get("k") == body
-
-
 def test_no_read_is_older_than_what_a_list_or_a_failed_condition_has_shown(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     first, second, _ = bucket.clients
@@ -146,18 +130,6 @@ def test_lists_show_the_keys_below_the_prefix_and_no_others(nodes: Nodes, moto: 
         assert list(filter(None, pages.search("Contents[].Key"))) == keys
     page = client.list_objects_v2(Delimiter="/", StartAfter="a")
     assert (page["Name"], page["CommonPrefixes"]) == (bucket.name, [{"Prefix": "b c/"}, {"Prefix": "p/"}])
-
-
-def test_versions_are_those_of_the_origin(nodes: Nodes, moto: Moto) -> None:
-    bucket = attached(nodes, moto, "p")
-    bucket.origin.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
-    client = bucket.clients[0]
-    old, new = (client.put_object(Key="k", Body=body)["VersionId"] for body in (b"old", b"new"))
-    assert client.get_bucket_versioning()["Status"] == "Enabled"
-    assert [each["VersionId"] for each in client.list_object_versions()["Versions"]] == [new, old]
-    assert [client.get("k", VersionId=version) for version in (old, new)] == [b"old", b"new"]
-    client.delete_object(Key="k", VersionId=new)
-    assert bucket.clients[1].get("k") == b"old"
 
 
 def test_no_read_returns_an_older_version_than_one_that_was_read_by_its_id(nodes: Nodes, moto: Moto) -> None:

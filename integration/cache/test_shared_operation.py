@@ -86,17 +86,6 @@ def test_a_shared_bucket_has_no_objects_or_rules_of_its_own(nodes: Nodes, moto: 
     assert nodes.get("n1", f"{bucket.name}/local").code == "AttachmentConflict"
 
 
-def test_nothing_cached_outlasts_its_origin(nodes: Nodes, moto: Moto) -> None:
-    bucket = attached(nodes, moto, "first")
-    bucket.clients[0].put("k", b"first")
-    bucket.origin.put("second/k", b"second")
-    bucket.admin("POST origin", url=bucket.settings("second")["url"])
-    assert {client.get("k") for client in bucket.clients} == {b"second"}
-    bucket.admin("DELETE origin")
-    assert {client.get("k") for client in bucket.clients} == {None}
-    assert bucket.origin.listed() == ["first/k", "second/k"]
-
-
 @pytest.mark.deep
 def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_eviction(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, "p")

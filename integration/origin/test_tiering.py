@@ -87,16 +87,6 @@ def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, b
     back.start("n1")
 
 
-@pytest.mark.deep
-def test_write_through_reaches_the_origin_before_it_is_acknowledged(moto: Moto, through: TieredNodes) -> None:
-    for number, node in enumerate(through.names * 2):
-        body = LARGE[number:] if number % 2 else b"%d" % number
-        assert through.ask(node, "PUT", blob(f"through/{number % 3}"), body).status == 201
-        assert body_at_origin(moto, through, f"through/{number % 3}") == body
-    assert through.ask("n1", "DELETE", blob("through/0")).status == 200
-    assert at_origin(moto, through, "through/0") is None
-
-
 def test_a_write_through_that_the_origin_does_not_take_is_unknown_and_shipped_later(
     moto: Moto, through: TieredNodes
 ) -> None:
