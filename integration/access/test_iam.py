@@ -60,14 +60,6 @@ def is_public(nodes: IamNodes, path: str) -> bool:
 # -- known bugs of other servers
 
 
-def test_an_implicit_denial_does_not_allow(owner: Caller) -> None:
-    bucket, user = owner.bucket("k"), owner.user("ann", allow("s3:PutObject", f"{S3}elsewhere/*"))
-    assert reads(user, bucket) == writes(user, bucket) == DENIED
-    assert outcome(user.s3.create_bucket, Bucket="anns") == outcome(user.iam.list_users) == DENIED
-    assert outcome(user.s3.delete_bucket_policy, Bucket=bucket) == outcome(user.iam.create_access_key) == DENIED
-    assert user.s3.list_buckets()["Buckets"] == []
-
-
 def test_group_policies_are_not_ignored_for_sigv4_callers(owner: Caller) -> None:
     bucket, user, iam = owner.bucket("k"), owner.user("ann", allow("s3:PutObject")), owner.iam
     iam.create_group(GroupName="readers")

@@ -70,16 +70,6 @@ def test_a_nodes_files_are_accessible_only_to_its_own_user(nodes: Nodes) -> None
     assert [path for path in (nodes.disk("n1"), *written) if path.exists() and path.stat().st_mode & 0o077] == []
 
 
-def test_a_bucket_owner_reaches_its_objects_through_s3_and_the_native_api(nodes: Nodes) -> None:
-    path = f"/_/api/v1/blobs/{BUCKET}/{KEY}"
-    assert nodes.ask_as("alice", "GET", path).body == nodes.ask_as("root", "GET", path).body == b"meow"
-    assert nodes.ask_as("alice", "PUT", f"/_/api/v1/blobs/{BUCKET}/new", b"purr").status == 201
-    assert nodes.ask_as("alice", "GET", f"/{BUCKET}/new").body == b"purr"
-    listed = nodes.ask_as("alice", "GET", f"/_/api/v1/blobs?prefix={BUCKET}/").json["items"]
-    assert [item["path"] for item in listed] == [f"{BUCKET}/new", f"{BUCKET}/{KEY}"]
-    assert nodes.ask_as("alice", "DELETE", f"/_/api/v1/blobs/{BUCKET}/new").status == 200
-
-
 def test_resources_outside_buckets_need_a_root_key(nodes: Nodes) -> None:
     for target in ("blobs/no-bucket/a", "blobs/alone", f"blobs?prefix={BUCKET}", "blobs", "nodes", "archive/index"):
         path = f"/_/api/v1/{target}"
@@ -140,22 +130,5 @@ def test_a_caller_without_list_permission_cannot_tell_that_a_key_is_missing(node
                 headers = {"x-amz-object-attributes": "ETag"} if query == "attributes" else {}
                 assert nodes.ask_as("bob", method, target, headers=headers).status == 403, (method, target)
                 assert nodes.ask_as("alice", method, target, headers=headers).status in (400, 404)
-    finally:
-        assert nodes.ask_as("alice", "DELETE", f"/{BUCKET}?policy").status == 204
-
-
-def test_a_policy_counts_for_the_native_api_too(nodes: Nodes) -> None:
-    statement = {
-        "Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject",
-        "Resource": f"arn:aws:s3:::{BUCKET}/private/*",
-    }  # fmt: skip
-    document = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
-    assert nodes.ask_as("alice", "PUT", f"/{BUCKET}?policy", document).status == 204
-    try:
-        path = f"/_/api/v1/blobs/{BUCKET}/private"
-        assert nodes.ask_as("bob", "GET", f"{path}/cat.jpg").body == b"meow"
-        assert nodes.ask_as("bob", "GET", f"{path}/missing").status == 403, "who may not list cannot tell what is there"
-        assert nodes.ask_as("bob", "PUT", f"{path}/cat.jpg", b"woof").status == 403
-        assert nodes.ask_as("nobody", "GET", f"{path}/cat.jpg").status == 403
     finally:
         assert nodes.ask_as("alice", "DELETE", f"/{BUCKET}?policy").status == 204

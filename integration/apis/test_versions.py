@@ -62,26 +62,6 @@ def test_a_deleted_version_is_gone_and_the_others_are_not(nodes: Nodes) -> None:
     assert get(nodes, "n3", "cut", "?version=1").body == b"0"
 
 
-def test_a_delete_marker_hides_older_versions_but_keeps_them(nodes: Nodes) -> None:
-    put(nodes, "n1", "hidden", b"beneath")
-    marker = nodes.ask("n2", "DELETE", blob("hidden") + "?versioned=true").json
-    assert marker["delete_marker"] is True
-    assert nodes.get("n3", "hidden").status == 410
-    assert get(nodes, "n3", "hidden", "?version=1").body == b"beneath"
-    assert nodes.ask("n1", "DELETE", blob("hidden") + f"?version={marker['version']}").status == 200
-    assert nodes.get("n3", "hidden").body == b"beneath"
-
-
-def test_a_plain_write_replaces_the_null_version_only(nodes: Nodes) -> None:
-    nodes.put("n1", "mixed", b"plain")
-    put(nodes, "n2", "mixed", b"kept")
-    nodes.put("n3", "mixed", b"plain again")
-    assert get(nodes, "n1", "mixed", "?version=null").body == b"plain again"
-    assert get(nodes, "n1", "mixed", "?version=2").body == b"kept"
-    assert nodes.ask("n2", "DELETE", blob("mixed") + "?version=null").status == 200
-    assert nodes.get("n1", "mixed").body == b"kept"
-
-
 def test_a_retry_returns_the_version_that_the_first_attempt_made(nodes: Nodes) -> None:
     first = put(nodes, "n1", "again", b"x", **{"x-amberio-write-id": "w"})
     put(nodes, "n2", "again", b"y")

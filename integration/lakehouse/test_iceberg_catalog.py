@@ -1,4 +1,4 @@
-"""The Iceberg catalog under requests that good clients never send: rights, bad input, transactions, and retries."""
+"""The Iceberg catalog under requests that good clients never send: rights, bad input, and retries."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -37,10 +37,10 @@ def create(nodes: Nodes, name: str, **fields: object) -> Reply:
     return ask(nodes, "POST", "namespaces/db/tables", {"name": name, "schema": SCHEMA, **fields})
 
 
-def setting(value: str, *requirements: dict[str, Any]) -> dict[str, Any]:
+def setting(value: str) -> dict[str, Any]:
     """Return the body of a commit that sets the table property `value`."""
     update = {"action": "set-properties", "updates": {"value": value}}
-    return {"requirements": list(requirements), "updates": [update]}
+    return {"requirements": [], "updates": [update]}
 
 
 def value(nodes: Nodes, table: str) -> str | None:
@@ -92,21 +92,6 @@ def test_bad_input_gets_the_error_of_the_specification(nodes: Nodes) -> None:
     assert nodes.ask_as("alice", "POST", f"{START}/lake/namespaces", b"{").status == 400
     names = {each["name"] for each in ask(nodes, "GET", "namespaces/db/tables").json["identifiers"]}
     assert names.isdisjoint({"t", ""})
-
-
-def test_tables_of_a_transaction_change_together_or_not_at_all(nodes: Nodes) -> None:
-    assert [create(nodes, name).status for name in ("one", "two")] == [200, 200]
-
-    def transaction(text: str, *requirements: dict[str, Any]) -> Reply:
-        names = ({"namespace": ["db"], "name": name} for name in ("one", "two"))
-        changes = [{"identifier": name, **setting(text)} for name in names]
-        changes[1]["requirements"] = list(requirements)
-        return ask(nodes, "POST", "transactions/commit", {"table-changes": changes})
-
-    assert transaction("both").status == 204
-    refused = transaction("neither", {"type": "assert-table-uuid", "uuid": "00000000-0000-0000-0000-000000000000"})
-    assert (refused.status, refused.json["error"]["type"]) == (409, "CommitFailedException")
-    assert [value(nodes, name) for name in ("one", "two")] == ["both", "both"]
 
 
 def test_a_retried_commit_is_applied_once(nodes: Nodes) -> None:

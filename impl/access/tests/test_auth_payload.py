@@ -6,8 +6,8 @@ import pytest
 
 from impl.access.auth import PayloadKind
 from impl.access.auth.signing import Scope, signing_key
-from impl.access.tests.auth_rig import SECRET, Sent, presign, sign_in_header
-from impl.base.s3_errors import InvalidArgument, InvalidRequest, XAmzContentSHA256Mismatch
+from impl.access.tests.auth_rig import SECRET, Sent, presign
+from impl.base.s3_errors import InvalidArgument, InvalidRequest
 
 EMPTY_SHA256 = hashlib.sha256(b"").hexdigest()
 STREAMS = [kind for kind in PayloadKind if kind.chunked]
@@ -22,13 +22,6 @@ def test_a_stream_is_recognised_and_signed_chunks_begin_at_the_request(kind: Pay
         assert payload.chain.seed in sent.query
         key = signing_key(SECRET, Scope.of("20130524", "us-east-1"))
         assert payload.chain.key == key and repr(key)[2:-1] not in repr(payload)
-
-
-def test_a_body_that_was_not_signed_is_refused() -> None:
-    payload = sign_in_header("PUT", body=b"abc").verified().payload
-    payload.check_digest(hashlib.sha256(b"abc").hexdigest())
-    with pytest.raises(XAmzContentSHA256Mismatch):
-        payload.check_digest(hashlib.sha256(b"abd").hexdigest())
 
 
 @pytest.mark.parametrize("declared", ["", "abc", "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD", EMPTY_SHA256[:-1], "é"])

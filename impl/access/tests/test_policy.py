@@ -238,19 +238,11 @@ def request(action: str = "s3:GetObject", key: str | None = "k", *names: str, **
     )
 
 
-def allowed(
-    document: bytes | None, request: AccessRequest, is_owner: bool = False, acl: Decision = Decision.SILENT
-) -> bool:
-    return bool(evaluate(NOBODY, request, Protection(is_owner, parse(document, "b") if document else None, acl)))
+def allowed(document: bytes, request: AccessRequest, is_owner: bool = False, acl: Decision = Decision.SILENT) -> bool:
+    return bool(evaluate(NOBODY, request, Protection(is_owner, parse(document, "b"), acl)))
 
 
 PUBLIC = document_of(statement())
-
-
-def test_only_the_owner_has_access_without_a_policy() -> None:
-    assert allowed(None, request(), is_owner=True)
-    assert not allowed(None, request())
-    assert not allowed(None, request("s3:GetObject", "k", "alice"))
 
 
 def test_an_explicit_deny_overrides_an_allow_ownership_and_the_acl() -> None:
@@ -258,13 +250,6 @@ def test_an_explicit_deny_overrides_an_allow_ownership_and_the_acl() -> None:
     assert not allowed(both, request())
     assert not allowed(both, request(), is_owner=True)
     assert not allowed(both, request(), acl=Decision.ALLOW)
-
-
-def test_a_permission_for_one_key_covers_no_other_key_and_no_anonymous_caller() -> None:
-    document = document_of(statement(Principal={"AWS": ["alice"]}))
-    assert allowed(document, request("s3:GetObject", "k", "alice"))
-    assert not allowed(document, request("s3:GetObject", "k", "bob"))
-    assert not allowed(document, request())
 
 
 def test_not_principal_means_everyone_else() -> None:

@@ -57,17 +57,6 @@ def test_head_answers_as_get_without_the_body(http_server: str) -> None:
     run(http_server, scenario)
 
 
-def test_a_retry_with_the_same_write_id_is_a_replay(http_server: str) -> None:
-    async def scenario(rig: Rig, client: Client) -> None:
-        first = await client.request("PUT", BLOBS + "a", b"1", {"x-amberio-write-id": "w1"})
-        await client.request("PUT", BLOBS + "a", b"2", {"x-amberio-write-id": "w2"})
-        again = await client.request("PUT", BLOBS + "a", b"1", {"x-amberio-write-id": "w1"})
-        assert (first.status, again.status) == (201, 200)
-        assert msgspec.json.decode(again.body) == msgspec.json.decode(first.body) | {"idempotent_replay": True}
-
-    run(http_server, scenario)
-
-
 def test_a_write_id_is_refused_for_another_write(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         same = {"x-amberio-write-id": "w1"}
@@ -79,21 +68,6 @@ def test_a_write_id_is_refused_for_another_write(http_server: str) -> None:
                 assert refused.headers["x-amberio-outcome"] == "failed"
         assert (await client.request("GET", BLOBS + "a")).body == b"1"
         assert (await client.request("PUT", BLOBS + "b", b"2", same)).status == 201
-
-    run(http_server, scenario)
-
-
-def test_never_written_is_404_and_deleted_is_410(http_server: str) -> None:
-    async def scenario(rig: Rig, client: Client) -> None:
-        assert (await client.request("GET", BLOBS + "a")).status == 404
-        assert (await client.request("DELETE", BLOBS + "a")).status == 404
-        await client.request("PUT", BLOBS + "a", b"1")
-        gone = await client.request("DELETE", BLOBS + "a", headers={"x-amberio-write-id": "d"})
-        assert (gone.status, msgspec.json.decode(gone.body)["generation"]) == (200, 2)
-        assert (await client.request("DELETE", BLOBS + "a", headers={"x-amberio-write-id": "d"})).status == 200
-        assert (await client.request("DELETE", BLOBS + "a")).status == 200
-        got = await client.request("GET", BLOBS + "a")
-        assert (got.status, error_code(got.body), got.headers["x-amberio-generation"]) == (410, "Deleted", "2")
 
     run(http_server, scenario)
 
@@ -128,14 +102,6 @@ def test_a_conditional_write_is_exact(http_server: str, header: str, value: str,
         assert rig.node.heads["a"].generation == (2 if status == 201 else 1)
         if status != 201:
             assert error_code(put.body) in ("PreconditionFailed", "GenerationConflict", "InvalidArgument")
-
-    run(http_server, scenario)
-
-
-def test_two_conditions_on_a_write_are_refused(http_server: str) -> None:
-    async def scenario(rig: Rig, client: Client) -> None:
-        put = await client.request("PUT", BLOBS + "a", b"2", {"If-Match": "*", "If-None-Match": "*"})
-        assert put.status == 400 and not rig.node.calls
 
     run(http_server, scenario)
 

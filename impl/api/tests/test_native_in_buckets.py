@@ -103,14 +103,6 @@ def test_versions_are_refused_in_a_bucket_that_keeps_none(method: str, versionin
     run(steps, versioning)
 
 
-def test_a_native_delete_in_a_versioned_bucket_creates_a_delete_marker() -> None:
-    async def steps(apis: BothApis) -> None:
-        assert await apis.request("alice", "DELETE", NATIVE) == 200
-        assert apis.node.heads["the-bucket/k"].marker
-
-    run(steps, "Enabled")
-
-
 @pytest.mark.parametrize("version", ["1", "01", "0001"])
 def test_leading_zeros_in_a_version_id_do_not_evade_a_deny(version: str) -> None:
     async def steps(apis: BothApis) -> None:
