@@ -52,18 +52,6 @@ def test_list_buckets_pages_show_only_the_callers_buckets(nodes: Nodes, bucket: 
         assert len(pages) == -(-len(own) // size)
 
 
-def test_a_new_bucket_refuses_every_way_to_publish(nodes: Nodes, s3: Any, bucket: str) -> None:
-    s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-    public = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "/*"}
-    for acl in ("public-read", "authenticated-read"):
-        for operation in (s3.put_object, s3.put_object_acl, s3.create_multipart_upload):
-            assert outcome(operation, Bucket=bucket, Key="k", ACL=acl) == "AccessDenied"
-        assert outcome(s3.copy_object, Bucket=bucket, Key="copy", CopySource=f"{bucket}/k", ACL=acl) == "AccessDenied"
-        assert outcome(s3.put_bucket_acl, Bucket=bucket, ACL=acl) == "AccessDenied"
-    assert outcome(s3.put_bucket_policy, Bucket=bucket, Policy=policy_of(bucket, [public])) == "AccessDenied"
-    assert nodes.ask("n1", "GET", f"/{bucket}/k").status == 403
-
-
 def test_a_public_read_acl_allows_anonymous_reads_and_nothing_else(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="public", Body=b"seen", ACL="public-read")

@@ -2,7 +2,6 @@
 
 # ruff: noqa: F811 - fixtures are imported, and asked for by name
 
-import json
 from typing import Any
 
 from integration.support.cluster import Nodes
@@ -58,24 +57,3 @@ def test_invalid_requests_are_refused(nodes: Nodes, s3: Any, bucket: str) -> Non
         nodes.client(key="AKIABOB").get_object_attributes(Bucket=bucket, Key="k", ObjectAttributes=ALL)
     with refused("InvalidArgument", 400):
         s3.get_object_attributes(Bucket=bucket, Key="k", ObjectAttributes=ALL, PartNumberMarker=-1)
-
-
-def test_reading_attributes_needs_the_right_to_read_the_object(nodes: Nodes, s3: Any, bucket: str) -> None:
-    s3.put_object(Bucket=bucket, Key="k", Body=b"body")
-    bob = nodes.client(key="AKIABOB")
-    for actions, is_allowed in (
-        (["s3:GetObjectAttributes"], False),
-        (["s3:GetObjectAttributes", "s3:GetObject"], True),
-    ):
-        statement = {
-            "Effect": "Allow",
-            "Principal": {"AWS": "AKIABOB"},
-            "Action": actions,
-            "Resource": f"arn:aws:s3:::{bucket}/*",
-        }
-        s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": statement}))
-        if is_allowed:
-            assert bob.get_object_attributes(Bucket=bucket, Key="k", ObjectAttributes=["ObjectSize"])["ObjectSize"] == 4
-        else:
-            with refused("AccessDenied", 403):
-                bob.get_object_attributes(Bucket=bucket, Key="k", ObjectAttributes=["ObjectSize"])

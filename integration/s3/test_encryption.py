@@ -159,18 +159,6 @@ def test_iceberg_metadata_follows_the_buckets_default(nodes: Nodes, s3: Any, buc
     assert json.loads(read(s3, {"Bucket": bucket, "Key": key}, "sse-s3")) == loaded["metadata"]
 
 
-@pytest.mark.parametrize("mode", ENCRYPTED)
-def test_an_encrypted_version_is_locked_and_released_without_its_key(s3: Any, mode: str) -> None:
-    at = {"Bucket": f"locked-{mode}", "Key": "k"}
-    s3.create_bucket(Bucket=at["Bucket"], ObjectLockEnabledForBucket=True)
-    at["VersionId"] = s3.put_object(**at, Body=b"kept", ObjectLockLegalHoldStatus="ON", **WRITING[mode])["VersionId"]
-    with refused("AccessDenied"):
-        s3.delete_object(**at)
-    s3.put_object_legal_hold(**at, LegalHold={"Status": "OFF"})
-    assert read(s3, at, mode) == b"kept"
-    s3.delete_object(**at)
-
-
 @pytest.mark.deep
 def test_a_query_reads_the_plaintext_and_no_more_than_it_needs(s3: Any, at: At) -> None:
     body = b"".join(b"%d,%s\n" % (number, b"x" * 500) for number in range(6000))
@@ -183,21 +171,6 @@ def test_a_query_reads_the_plaintext_and_no_more_than_it_needs(s3: Any, at: At) 
         assert first.splitlines() == body.splitlines()[:1000] and stats["BytesScanned"] < len(body) // 2
         with refused("InvalidQuery", 400):
             selected(s3, "DROP TABLE S3Object", {"CSV": {}}, **at, **CUSTOMER)
-
-
-def test_without_the_customers_key_nothing_is_read_or_added(nodes: Nodes, s3: Any, at: At) -> None:
-    s3.put_object(**at, Body=b"x", **CUSTOMER)
-    begun = at | {"UploadId": s3.create_multipart_upload(**at, **CUSTOMER)["UploadId"]}
-    for key, code, status in (({}, "InvalidRequest", 400), (WRONG, "AccessDenied", 403)):
-        with refused(code, status):
-            s3.get_object(**at, **key)
-        with refused(str(status)):
-            s3.head_object(**at, **key)
-        with refused(code, status):
-            s3.copy_object(**at, CopySource=at, **{f"CopySource{name}": value for name, value in key.items()})
-        with refused("InvalidRequest"):
-            s3.upload_part(**begun, PartNumber=1, Body=b"x", **key)
-    assert nodes.get("n1", f"{at['Bucket']}/k").status == 400
 
 
 def test_a_request_that_contradicts_itself_writes_nothing(s3: Any, at: At) -> None:

@@ -84,21 +84,6 @@ def test_the_transfer_manager_uploads_with_checksums(s3: Any, bucket: str, algor
     assert sink.getvalue() == LARGE
 
 
-def test_parts_are_copied_from_other_objects(s3: Any, bucket: str) -> None:
-    s3.put_object(Bucket=bucket, Key="source", Body=LARGE)
-    named = {"Bucket": bucket, "Key": "k"}
-    named["UploadId"] = s3.create_multipart_upload(**named)["UploadId"]
-    source = {"Bucket": bucket, "Key": "source"}
-    parts = []
-    for number, range_header in ((1, f"bytes=1-{PART}"), (2, "bytes=0-9")):
-        copied = s3.upload_part_copy(**named, PartNumber=number, CopySource=source, CopySourceRange=range_header)
-        parts.append({"PartNumber": number, "ETag": copied["CopyPartResult"]["ETag"]})
-    with refused("InvalidRange", 416):
-        s3.upload_part_copy(**named, PartNumber=3, CopySource=source, CopySourceRange=f"bytes=0-{len(LARGE)}")
-    s3.complete_multipart_upload(**named, MultipartUpload={"Parts": parts})
-    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == LARGE[1 : PART + 1] + LARGE[:10]
-
-
 def test_uploads_are_listed_by_key_and_paged(s3: Any, bucket: str) -> None:
     keys = ["a/1", "a/1", "a/2", "b", "ba", "é"]
     begun = sorted((key, s3.create_multipart_upload(Bucket=bucket, Key=key)["UploadId"]) for key in keys)

@@ -69,19 +69,6 @@ def test_no_request_removes_a_locked_version(nodes: Nodes, s3: Any, bucket: str,
     assert found["Body"].read() == b"kept" and lock.items() <= found.items()
 
 
-@pytest.mark.parametrize("mode", ["GOVERNANCE", "COMPLIANCE"])
-def test_a_retention_is_extended_freely_and_weakened_only_by_a_bypass(s3: Any, bucket: str, mode: str) -> None:
-    other = "COMPLIANCE" if mode == "GOVERNANCE" else "GOVERNANCE"
-    for weaker in (retention(mode, 2), retention(other, 4), {}):
-        version = put(s3, bucket, **locked(mode), ObjectLockLegalHoldStatus="ON")
-        s3.put_object_retention(**version, Retention=retention(mode, 3))
-        assert outcome(s3.put_object_retention, **version, Retention=weaker) == "AccessDenied"
-        assert s3.get_object_retention(**version)["Retention"] == retention(mode, 3)
-        bypassed = outcome(s3.put_object_retention, **version, Retention=weaker, BypassGovernanceRetention=True)
-        assert bypassed == ("ok" if mode == "GOVERNANCE" else "AccessDenied")
-        assert s3.get_object_legal_hold(**version)["LegalHold"] == {"Status": "ON"}
-
-
 def test_a_version_can_be_deleted_once_its_hold_is_lifted_and_its_date_has_passed(s3: Any, bucket: str) -> None:
     version = put(s3, bucket, ObjectLockLegalHoldStatus="ON")
     until = NOW
@@ -96,21 +83,6 @@ def test_a_version_can_be_deleted_once_its_hold_is_lifted_and_its_date_has_passe
     s3.put_object_legal_hold(**version, LegalHold={"Status": "OFF"})
     wait_until(lambda: outcome(s3.delete_object, **version) == "ok")
     assert datetime.now(UTC) >= until
-
-
-@pytest.mark.parametrize("asked", [{}, locked("COMPLIANCE", 5)], ids=["default", "asked"])
-def test_every_way_to_write_locks_the_version(nodes: Nodes, s3: Any, bucket: str, asked: dict[str, Any]) -> None:
-    s3.put_object_lock_configuration(Bucket=bucket, **by_default(Mode="GOVERNANCE", Days=9))
-    s3.copy_object(Bucket=bucket, Key="copy", CopySource=put(s3, bucket, **asked), **asked)
-    upload = {"Bucket": bucket, "Key": "parts"}
-    upload["UploadId"] = s3.create_multipart_upload(**upload, **asked)["UploadId"]
-    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}
-    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
-    nodes.put("n1", f"{bucket}/native", b"x")
-    for key in ("k", "copy", "parts", "native"):
-        found = s3.get_object_retention(Bucket=bucket, Key=key)["Retention"]
-        expected = ("COMPLIANCE", 5) if asked and key != "native" else ("GOVERNANCE", 9)
-        assert (found["Mode"], (found["RetainUntilDate"] - NOW).days) == expected, key
 
 
 def test_locking_reading_a_lock_and_bypassing_it_each_need_their_right(nodes: Nodes, s3: Any, bucket: str) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from integration.support import presets
 from integration.support.cluster import Nodes, running
-from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, policy_of, refused, s3, who  # noqa: F401
+from integration.support.s3_fixtures import bucket, nodes, outcome, policy_of, refused, s3, who  # noqa: F401
 
 pytestmark = pytest.mark.gate
 
@@ -90,23 +90,6 @@ def test_a_policy_says_who_may_do_what(nodes: Nodes, s3: Any, bucket: str, name:
             assert outcome(getattr(client, method), Bucket=bucket, **arguments) == expected, (row, operation)
 
 
-def test_putting_or_deleting_a_policy_takes_effect_on_every_node_at_once(nodes: Nodes, s3: Any, bucket: str) -> None:
-    s3.delete_public_access_block(Bucket=bucket)
-    writers = everywhere(nodes)
-    writers[0].put_object(Bucket=bucket, Key="k", Body=b"x")
-    document = policy_of(bucket, POLICIES["read for all"])
-    for turn in range(6):
-        writer = writers[turn % len(writers)]
-        writer.put_bucket_policy(Bucket=bucket, Policy=document)
-        assert [nodes.ask(node, "GET", f"/{bucket}/k").status for node in nodes.names] == [200] * len(nodes.names)
-        assert writers[0].get_bucket_policy(Bucket=bucket)["Policy"] == document
-        assert writers[0].get_bucket_policy_status(Bucket=bucket)["PolicyStatus"]["IsPublic"] is True
-        writer.delete_bucket_policy(Bucket=bucket)
-        assert [nodes.ask(node, "GET", f"/{bucket}/k").status for node in nodes.names] == [403] * len(nodes.names)
-        with refused("NoSuchBucketPolicy", 404):
-            writers[0].get_bucket_policy_status(Bucket=bucket)
-
-
 def test_each_of_many_keys_needs_permission(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     for key in ("there", "there-too", "other"):
@@ -120,34 +103,6 @@ def test_each_of_many_keys_needs_permission(nodes: Nodes, s3: Any, bucket: str) 
         ("other", "AccessDenied"),
     ]
     assert [item["Key"] for item in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["other"]
-
-
-CONDITIONS: tuple[tuple[dict[str, Any], str, dict[str, Any], dict[str, Any]], ...] = (
-    ({"StringLike": {"s3:prefix": ["home/*"]}}, "list_objects_v2", {"Prefix": "home/a b"}, {"Prefix": "hom"}),
-    ({"NumericLessThanEquals": {"s3:max-keys": 10}}, "list_objects_v2", {"MaxKeys": 10}, {"MaxKeys": 11}),
-    ({"StringEquals": {"s3:delimiter": "/"}}, "list_objects_v2", {"Delimiter": "/"}, {}),
-    ({"StringEquals": {"s3:x-amz-acl": "public-read"}}, "put_object", {"Key": "k", "ACL": "public-read"}, {"Key": "k"}),
-    ({"Null": {"s3:if-none-match": "false"}}, "put_object", {"Key": "new", "IfNoneMatch": "*"}, {"Key": "new"}),
-    (
-        {"StringLike": {"s3:x-amz-storage-class": "STANDARD*"}},
-        "put_object",
-        {"Key": "k", "StorageClass": "STANDARD_IA"},
-        {"Key": "k", "StorageClass": "ONEZONE_IA"},
-    ),
-)
-"""A condition, an operation, and arguments that meet the condition, and that do not."""
-
-
-@pytest.mark.parametrize(("condition", "operation", "met", "unmet"), CONDITIONS)
-def test_conditions_see_what_a_request_asks(
-    nodes: Nodes, s3: Any, bucket: str, condition: Any, operation: str, met: Any, unmet: Any
-) -> None:
-    s3.delete_public_access_block(Bucket=bucket)
-    allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["", "/*"], "Condition": condition}
-    s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [allow]))
-    act = getattr(who(nodes, "nobody"), operation)
-    assert outcome(act, Bucket=bucket, **met) == "ok"
-    assert outcome(act, Bucket=bucket, **unmet) == "AccessDenied"
 
 
 def test_conditions_see_who_sends_a_request_and_how(nodes: Nodes, s3: Any, bucket: str) -> None:

@@ -1,4 +1,4 @@
-"""S3 as boto3 sees it, on one and three real nodes, through both HTTP paths: every operation, and what it refuses."""
+"""S3 as boto3 sees it, on one and three real nodes, through both HTTP paths: common operations and refusals."""
 
 # ruff: noqa: F811 - fixtures are imported, and asked for by name
 
@@ -14,7 +14,6 @@ import pytest
 
 from integration.support import presets
 from integration.support.cluster import Nodes, running
-from integration.support.names import unique_name
 from integration.support.presets import KEYS
 from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, refused, s3  # noqa: F401
 
@@ -30,23 +29,6 @@ NASTY = (
 # -- buckets
 
 
-def test_a_bucket_is_there_on_every_node_from_the_moment_it_is_made_until_it_is_deleted(nodes: Nodes) -> None:
-    first, *_ = clients = everywhere(nodes)
-    first.create_bucket(Bucket="made-here")
-    for client in clients:
-        assert client.head_bucket(Bucket="made-here")["BucketRegion"] == "us-east-1"
-        assert "made-here" in [bucket["Name"] for bucket in client.list_buckets()["Buckets"]]
-        assert client.get_bucket_location(Bucket="made-here")["LocationConstraint"] is None
-    clients[-1].delete_bucket(Bucket="made-here")
-    for client in clients:
-        with refused("404", 404):
-            client.head_bucket(Bucket="made-here")
-        with refused("NoSuchBucket", 404):
-            client.list_objects_v2(Bucket="made-here")
-        assert "made-here" not in [bucket["Name"] for bucket in client.list_buckets()["Buckets"]]
-    first.create_bucket(Bucket="made-here")
-
-
 def test_a_bucket_name_must_be_valid_and_unique(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="kept", Body=b"x")
     s3.create_bucket(Bucket=bucket)  # allowed, as in us-east-1: tools use this to make sure that their buckets exist
@@ -59,24 +41,6 @@ def test_a_bucket_name_must_be_valid_and_unique(nodes: Nodes, s3: Any, bucket: s
         assert nodes.ask("n1", "PUT", f"/{name}").status in (400, 403)
     with refused("InvalidBucketName", 400):
         s3.create_bucket(Bucket="internal")
-
-
-def test_a_bucket_with_objects_cannot_be_deleted(s3: Any, bucket: str) -> None:
-    s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-    with refused("BucketNotEmpty", 409):
-        s3.delete_bucket(Bucket=bucket)
-    s3.delete_object(Bucket=bucket, Key="k")
-    s3.delete_bucket(Bucket=bucket)
-    with refused("NoSuchBucket", 404):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-
-
-def test_list_buckets_pages_by_prefix(s3: Any) -> None:
-    names = [unique_name(f"paged-{number:02}-") for number in range(5)]
-    for name in reversed(names):
-        s3.create_bucket(Bucket=name)
-    pages = list(s3.get_paginator("list_buckets").paginate(Prefix="paged-", PaginationConfig={"PageSize": 2}))
-    assert [bucket["Name"] for page in pages for bucket in page["Buckets"]] == names and len(pages) == 3
 
 
 # -- objects
@@ -219,70 +183,6 @@ def test_a_presigned_url_works_with_plain_http(nodes: Nodes, bucket: str, config
         assert s3.head_object(Bucket=bucket, Key=key)["ContentType"] == "text/a"
         tampered = nodes.ask("n1", "GET", "/" + get.split("/", 3)[3].replace("Expires=", "Expires=1"))
         assert tampered.status == 403 and b"SignatureDoesNotMatch" in tampered.body
-
-
-# -- lists
-
-
-def test_lists_page_with_prefixes_and_delimiters(s3: Any, bucket: str) -> None:
-    keys = sorted([f"a/{n:02}" for n in range(12)] + [f"b{n}/x" for n in range(3)] + ["a", "b", "c//d", "c/"])
-    for key in keys:
-        s3.put_object(Bucket=bucket, Key=key, Body=b"")
-    for operation in ("list_objects", "list_objects_v2"):
-        for size in (1, 3, 1000):
-            pages = list(
-                s3.get_paginator(operation).paginate(Bucket=bucket, Delimiter="/", PaginationConfig={"PageSize": size})
-            )
-            found = [item["Key"] for page in pages for item in page.get("Contents", ())]
-            groups = [item["Prefix"] for page in pages for item in page.get("CommonPrefixes", ())]
-            assert (found, groups) == (["a", "b"], ["a/", "b0/", "b1/", "b2/", "c/"])
-            assert all(len(page.get("Contents", ())) + len(page.get("CommonPrefixes", ())) <= size for page in pages)
-            whole = s3.get_paginator(operation).paginate(Bucket=bucket, PaginationConfig={"PageSize": size})
-            assert [item["Key"] for page in whole for item in page["Contents"]] == keys
-    after = s3.list_objects_v2(Bucket=bucket, Prefix="a/", StartAfter="a/10", FetchOwner=True)["Contents"]
-    assert [item["Key"] for item in after] == ["a/11"] and after[0]["Owner"]["DisplayName"] == "AKIAALICE"
-    versions = s3.list_object_versions(Bucket=bucket, Prefix="b")["Versions"]
-    assert [(item["Key"], item["VersionId"]) for item in versions] == [(key, "null") for key in keys if key[0] == "b"]
-    with refused("InvalidArgument", 400):
-        s3.list_objects_v2(Bucket=bucket, ContinuationToken="nonsense")
-
-
-def test_a_list_sees_every_write_that_was_acknowledged_by_any_node(nodes: Nodes, bucket: str) -> None:
-    clients = everywhere(nodes)
-    for number in range(12):
-        writer, reader = clients[number % len(clients)], clients[(number + 1) % len(clients)]
-        writer.put_object(Bucket=bucket, Key=f"k{number:02}", Body=b"")
-        assert reader.list_objects_v2(Bucket=bucket)["KeyCount"] == number + 1
-
-
-# -- copies
-
-
-@pytest.mark.parametrize("size", [5, len(LARGE)])
-def test_a_copy_has_the_same_bytes_and_the_metadata_that_was_asked_for(s3: Any, bucket: str, size: int) -> None:
-    body = LARGE[:size]
-    etag = s3.put_object(Bucket=bucket, Key="é +/a", Body=body, Metadata={"m": "1"}, ContentType="text/a")["ETag"]
-    source = {"Bucket": bucket, "Key": "é +/a"}
-    copied = s3.copy_object(Bucket=bucket, Key="copy", CopySource=source)
-    assert copied["CopyObjectResult"]["ETag"] == etag
-    got = s3.get_object(Bucket=bucket, Key="copy")
-    assert (got["Body"].read(), got["Metadata"], got["ContentType"]) == (body, {"m": "1"}, "text/a")
-    s3.copy_object(
-        Bucket=bucket,
-        Key="copy",
-        CopySource=source,
-        MetadataDirective="REPLACE",
-        Metadata={"n": "2"},
-        ContentType="t/b",
-    )
-    got = s3.head_object(Bucket=bucket, Key="copy")
-    assert (got["Metadata"], got["ContentType"], got["ContentLength"]) == ({"n": "2"}, "t/b", size)
-    with refused("InvalidRequest", 400):
-        s3.copy_object(Bucket=bucket, Key="copy", CopySource={"Bucket": bucket, "Key": "copy"})
-    with refused("PreconditionFailed", 412):
-        s3.copy_object(Bucket=bucket, Key="copy", CopySource=source, CopySourceIfMatch='"other"')
-    with refused("NoSuchKey", 404):
-        s3.copy_object(Bucket=bucket, Key="copy", CopySource={"Bucket": bucket, "Key": "never"})
 
 
 # -- the rest

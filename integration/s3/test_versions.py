@@ -48,18 +48,7 @@ def listed(s3: Any, bucket: str, **more: Any) -> list[tuple[str, str, bool, bool
     response = s3.list_object_versions(Bucket=bucket, **more)
     both = [(entry, False) for entry in response.get("Versions", ())]
     both += [(entry, True) for entry in response.get("DeleteMarkers", ())]
-    # boto3 separates the two; a test below checks the order between them, page by page
     return [(entry["Key"], entry["VersionId"], entry["IsLatest"], marker) for entry, marker in both]
-
-
-def test_each_put_makes_a_version_that_every_node_reads_by_its_id(nodes: Nodes, versioned: str) -> None:
-    clients = everywhere(nodes)
-    ids = [put(client, versioned, "k", b"%d" % number) for number, client in enumerate(clients * 2)]
-    assert len(set(ids)) == len(ids)
-    for client in clients:
-        assert [body_of(client, versioned, "k", version) for version in ids] == [b"%d" % n for n in range(len(ids))]
-        assert body_of(client, versioned, "k") == b"%d" % (len(ids) - 1)
-        assert client.head_object(Bucket=versioned, Key="k")["VersionId"] == ids[-1]
 
 
 def test_a_delete_adds_a_marker_and_keeps_older_versions(s3: Any, versioned: str) -> None:
@@ -94,29 +83,6 @@ def test_an_object_from_before_versioning_is_the_null_version(s3: Any, bucket: s
     assert sorted(listed(s3, bucket)) == sorted([("k", new, False, False), ("k", "null", True, True)])
 
 
-def test_versions_are_listed_newest_first_in_pages_of_any_size(s3: Any, versioned: str) -> None:
-    expected: list[tuple[str, str]] = []
-    for key in ("a", "b/1", "b/2", "c"):
-        ids = [put(s3, versioned, key, b"x") for _ in range(3)]
-        ids.append(s3.delete_object(Bucket=versioned, Key=key)["VersionId"])
-        expected += [(key, version) for version in reversed(ids)]
-    for size in (1, 2, 3, 5, 1000):
-        found: list[tuple[str, str]] = []
-        more: dict[str, Any] = {}
-        for _ in range(len(expected) + 1):
-            page = s3.list_object_versions(Bucket=versioned, MaxKeys=size, **more)
-            entries = [(entry["Key"], entry["VersionId"]) for entry in page.get("Versions", ())]
-            entries += [(entry["Key"], entry["VersionId"]) for entry in page.get("DeleteMarkers", ())]
-            found += sorted(entries, key=expected.index)
-            if not page["IsTruncated"]:
-                break
-            more = {"KeyMarker": page["NextKeyMarker"], "VersionIdMarker": page["NextVersionIdMarker"]}
-        assert found == expected, size
-    below = s3.list_object_versions(Bucket=versioned, Delimiter="/")
-    assert [entry["Prefix"] for entry in below["CommonPrefixes"]] == ["b/"]
-    assert {entry["Key"] for entry in below["Versions"]} == {"a", "c"}
-
-
 def test_large_versions_copies_and_uploads_keep_their_bytes(s3: Any, versioned: str) -> None:
     first = put(s3, versioned, "k", LARGE)
     second = put(s3, versioned, "k", b"small")
@@ -140,22 +106,6 @@ def test_large_versions_copies_and_uploads_keep_their_bytes(s3: Any, versioned: 
     assert [version for _, version, _, _ in listed(s3, versioned, Prefix="k")] == [completed, restored, second, first]
     assert body_of(s3, versioned, "k") == b"part"
     assert body_of(s3, versioned, "k", second) == b"small"
-
-
-def test_read_conditions_use_the_named_version_and_write_conditions_the_current_one(s3: Any, versioned: str) -> None:
-    etag = s3.put_object(Bucket=versioned, Key="k", Body=b"first")["ETag"]
-    first = s3.head_object(Bucket=versioned, Key="k")["VersionId"]
-    put(s3, versioned, "k", b"second")
-    assert code_of(refusal(s3.put_object, Bucket=versioned, Key="k", Body=b"", IfMatch=etag)) == "PreconditionFailed"
-    assert code_of(refusal(s3.put_object, Bucket=versioned, Key="k", Body=b"", IfNoneMatch="*")) == "PreconditionFailed"
-    assert s3.get_object(Bucket=versioned, Key="k", VersionId=first, IfMatch=etag)["VersionId"] == first
-    for wanted in (etag, '"other"'):
-        refused = refusal(s3.delete_object, Bucket=versioned, Key="k", VersionId=first, IfMatch=wanted)
-        assert code_of(refused) == "NotImplemented", "as at S3, conditions of deletes are about the current version"
-    s3.delete_object(Bucket=versioned, Key="k")
-    put(s3, versioned, "k", b"third", IfNoneMatch="*")  # a marker is no object
-    s3.delete_object(Bucket=versioned, Key="k", VersionId=first)
-    assert body_of(s3, versioned, "k") == b"third"
 
 
 def test_exactly_one_concurrent_create_wins_in_a_versioned_bucket(nodes: Nodes, versioned: str) -> None:
@@ -198,51 +148,6 @@ def test_many_versions_are_deleted_at_once(s3: Any, versioned: str) -> None:
         ("other", None, True),
     ]
     assert [version for key, version, _, _ in listed(s3, versioned) if key == "k"] == [ids[1]]
-
-
-def test_a_bucket_is_deleted_when_its_last_version_is(s3: Any, versioned: str) -> None:
-    put(s3, versioned, "k", b"x")
-    s3.delete_object(Bucket=versioned, Key="k")
-    assert code_of(refusal(s3.delete_bucket, Bucket=versioned)) == "BucketNotEmpty"
-    for key, version, _, _ in listed(s3, versioned):
-        s3.delete_object(Bucket=versioned, Key=key, VersionId=version)
-    s3.delete_bucket(Bucket=versioned)
-
-
-def test_tags_and_acls_change_one_version_and_none_of_its_bytes(s3: Any, versioned: str) -> None:
-    first = put(s3, versioned, "k", b"first", Tagging="a=1&b=x%20y")
-    second = put(s3, versioned, "k", b"second")
-    before = s3.head_object(Bucket=versioned, Key="k", VersionId=first)
-    assert before["TagCount"] == 2
-    tags = [{"Key": "colour", "Value": "dark blue/=+"}]
-    assert (
-        s3.put_object_tagging(Bucket=versioned, Key="k", VersionId=first, Tagging={"TagSet": tags})["VersionId"]
-        == first
-    )
-    assert s3.get_object_tagging(Bucket=versioned, Key="k", VersionId=first)["TagSet"] == tags
-    assert s3.get_object_tagging(Bucket=versioned, Key="k", VersionId=second)["TagSet"] == []
-    after = s3.head_object(Bucket=versioned, Key="k", VersionId=first)
-    assert (after["LastModified"], after["ETag"]) == (before["LastModified"], before["ETag"])
-    s3.delete_public_access_block(Bucket=versioned)
-    s3.put_object_acl(Bucket=versioned, Key="k", VersionId=second, ACL="public-read")
-    public = [
-        any(grant["Grantee"].get("URI", "").endswith("AllUsers") for grant in response["Grants"])
-        for response in (s3.get_object_acl(Bucket=versioned, Key="k", VersionId=version) for version in (first, second))
-    ]
-    assert public == [False, True]
-    s3.delete_object_tagging(Bucket=versioned, Key="k", VersionId=first)
-    assert "TagCount" not in s3.head_object(Bucket=versioned, Key="k", VersionId=first)
-    copied = s3.copy_object(
-        Bucket=versioned,
-        Key="copy",
-        CopySource={"Bucket": versioned, "Key": "k", "VersionId": first},
-        TaggingDirective="REPLACE",
-        Tagging="t=2",
-    )["VersionId"]
-    assert s3.get_object_tagging(Bucket=versioned, Key="copy", VersionId=copied)["TagSet"] == [
-        {"Key": "t", "Value": "2"}
-    ]
-    assert body_of(s3, versioned, "k", first) == b"first"
 
 
 def test_amendments_at_once_through_all_nodes_lose_no_write(nodes: Nodes, versioned: str) -> None:

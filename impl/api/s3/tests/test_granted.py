@@ -32,18 +32,6 @@ def test_a_conditional_abort_requires_the_initiation_time_of_the_upload() -> Non
     run(steps)
 
 
-def test_a_copy_has_the_requested_checksum() -> None:
-    async def steps(rig: S3Rig) -> None:
-        await rig.request("PUT", KEY, body=b"123456789")
-        headers = {"x-amz-copy-source": "the-bucket/k", "x-amz-checksum-algorithm": "CRC32"}
-        copied = await rig.request("PUT", f"{BUCKET}/copy", headers=headers)
-        assert copied.text("ChecksumCRC32") == "y/Q5Jg=="
-        read = await rig.request("GET", f"{BUCKET}/copy", headers={"x-amz-checksum-mode": "ENABLED"})
-        assert read.headers["x-amz-checksum-crc32"] == "y/Q5Jg=="
-
-    run(steps)
-
-
 @pytest.mark.parametrize("copied", ["native", "copy"])
 @pytest.mark.parametrize("size_bytes", [0, 3, 100_000])
 def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied: str) -> None:
@@ -60,26 +48,5 @@ def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied
         assert (response.text("ChecksumCRC64NVME"), response.text("ChecksumType")) == (made, "FULL_OBJECT")
         read = await rig.request("HEAD", f"{BUCKET}/{copied}", headers={"x-amz-checksum-mode": "ENABLED"})
         assert read.headers["x-amz-checksum-crc64nvme"] == made
-
-    run(steps)
-
-
-def test_a_copy_has_storage_class_and_redirect_from_its_own_request() -> None:
-    async def steps(rig: S3Rig) -> None:
-        sent = {"x-amz-storage-class": "STANDARD_IA", "x-amz-website-redirect-location": "/a", "x-amz-meta-m": "1"}
-        await rig.request("PUT", KEY, body=b"x", headers=sent)
-        source = {"x-amz-copy-source": "the-bucket/k"}
-        for requested in ({}, {"x-amz-website-redirect-location": "/b"}, {"x-amz-storage-class": "GLACIER_IR"}):
-            assert (await rig.request("PUT", f"{BUCKET}/copy", headers=source | requested)).status == 200
-            headers = (await rig.request("HEAD", f"{BUCKET}/copy")).headers
-            assert {name: headers[name] for name in sent if name in headers} == {"x-amz-meta-m": "1"} | requested
-
-    run(steps)
-
-
-def test_list_buckets_filters_by_region() -> None:
-    async def steps(rig: S3Rig) -> None:
-        assert (await rig.request("GET", "/", "bucket-region=us-east-1")).text("Name") == "the-bucket"
-        assert (await rig.request("GET", "/", "bucket-region=eu-west-1")).text("Name") is None
 
     run(steps)

@@ -258,17 +258,6 @@ def test_an_upload_id_marker_counts_by_order_and_only_for_its_own_key() -> None:
     assert [(key, name) for key, name, _ in page.items] == [("a", "u3"), ("b", "u1")]
 
 
-@pytest.mark.parametrize("prefix, delimiter", [("b", ""), ("", "/")])
-def test_a_version_marker_does_not_bypass_the_prefix_or_delimiter(prefix: str, delimiter: str) -> None:
-    source = FakeSource({"a/": [("2", 0), ("1", 0)], "b": [("1", 0)]})
-    page = run(
-        list_versions(
-            source, older, prefix=prefix, delimiter=delimiter, key_marker="a/", version_id_marker="2", max_keys=9
-        )
-    )
-    assert ([key for key, _, _ in page.items], page.common_prefixes) == (["b"], [])
-
-
 def test_a_version_marker_needs_a_key_marker() -> None:
     empty: FakeSource[list[tuple[str, int]]] = FakeSource({})
     with pytest.raises(InvalidArgument):

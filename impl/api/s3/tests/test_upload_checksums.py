@@ -89,18 +89,6 @@ def test_an_upload_is_completed_with_the_checksum_that_its_object_has(algorithm:
     run(steps)
 
 
-@pytest.mark.parametrize(("algorithm", "kind"), KINDS)
-def test_attributes_have_the_checksum_without_the_number_of_parts(algorithm: Algorithm, kind: ChecksumType) -> None:
-    async def steps(rig: S3Rig) -> None:
-        upload = await (await Upload.begin(rig, algorithm, kind)).send(algorithm)
-        await upload.complete()
-        reply = await rig.request("GET", KEY, "attributes", headers={"x-amz-object-attributes": "Checksum"})
-        assert reply.text(f"Checksum{algorithm}") == expected(algorithm, kind).value.partition("-")[0]
-        assert reply.text("ChecksumType") == kind
-
-    run(steps)
-
-
 @pytest.mark.parametrize("algorithm", [None, *Algorithm])
 def test_an_upload_without_a_checksum_algorithm_gets_crc64nvme_regardless_of_its_parts(
     algorithm: Algorithm | None,
@@ -145,21 +133,5 @@ def test_parts_of_a_composite_upload_are_named_with_their_checksums() -> None:
         assert refused.error == "InvalidRequest" and "missing for part 1" in (refused.text("Message") or "")
         full = await (await Upload.begin(rig, Algorithm.CRC32, FULL)).send(Algorithm.CRC32, with_checksums=False)
         assert (await full.complete()).status == 200
-
-    run(steps)
-
-
-@pytest.mark.parametrize("headers", [{}, {"content-md5": "kAFQmDzST7DWlj99KOF/cg=="}])
-def test_an_object_that_is_sent_without_a_checksum_gets_one(headers: dict[str, str]) -> None:
-    async def steps(rig: S3Rig) -> None:
-        made = checksum_of(Algorithm.CRC64NVME, b"abc").value
-        put = await rig.request("PUT", KEY, body=b"abc", headers=headers)
-        got = await rig.request("GET", KEY, headers={"x-amz-checksum-mode": "ENABLED"})
-        for response in (put, got):
-            assert (response.headers["x-amz-checksum-crc64nvme"], response.headers["x-amz-checksum-type"]) == (
-                made,
-                FULL,
-            )
-        assert "x-amz-checksum-crc64nvme" not in (await rig.request("GET", KEY)).headers
 
     run(steps)

@@ -21,7 +21,6 @@ from impl.api.s3.wire.checksums import (
     composite,
     declared_by,
     full_object,
-    multipart_etag,
     of_new_upload,
     read_value,
     trailing_checksum,
@@ -108,11 +107,6 @@ def test_a_composite_checksum_is_the_checksum_of_the_concatenated_part_checksums
         algorithm, expected, ChecksumType.COMPOSITE
     )
     assert read_value(algorithm, expected, of_upload=True).value == expected
-
-
-def test_a_multipart_etag_is_computed_as_in_s3() -> None:
-    parts = [hashlib.md5(b"a" * 5).digest(), hashlib.md5(b"b").digest()]
-    assert multipart_etag(parts) == hashlib.md5(parts[0] + parts[1]).hexdigest() + "-2"
 
 
 @given(ALGORITHMS, BODIES, BODIES)

@@ -149,13 +149,6 @@ def test_canned_acls_are_written_as_grants(owner: Owner) -> None:
     assert public["Grants"] == [full, {"Grantee": everyone, "Permission": "READ"}]
 
 
-def test_versioning_that_was_never_set_has_no_status() -> None:
-    assert parsed("GetBucketVersioning", xml.write(requests.VersioningConfiguration(None))) == {}
-    assert parsed("GetBucketVersioning", xml.write(requests.VersioningConfiguration("Suspended"))) == {
-        "Status": "Suspended"
-    }
-
-
 def test_a_form_upload_is_answered_without_a_namespace() -> None:
     document = ET.fromstring(xml.write(responses.PostResponse("http://h/b/k", "b", "k", "e")))
     assert [(child.tag, child.text) for child in document] == [

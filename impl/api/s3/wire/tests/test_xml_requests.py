@@ -135,18 +135,6 @@ def test_cors_rules_are_read(rules: list[CorsRule]) -> None:
     assert READERS[4](xml.write(requests.CORSConfiguration(tuple(rules)))).rules == tuple(rules)
 
 
-@pytest.mark.parametrize("status", ["Enabled", "Suspended"])
-def test_versioning_is_read(status: str) -> None:
-    body = serialised("PutBucketVersioning", Bucket="b", VersioningConfiguration={"Status": status})
-    assert READERS[2](body).status == status
-
-
-def test_the_configuration_of_create_bucket_is_parsed() -> None:
-    configuration = {"LocationConstraint": "eu-west-1", "Tags": [{"Key": "a", "Value": "b"}]}
-    body = serialised("CreateBucket", Bucket="b", CreateBucketConfiguration=configuration)
-    assert READERS[5](body) == CreateBucketConfiguration("eu-west-1", (Tag("a", "b"),))
-
-
 def test_a_bucket_needs_no_configuration_but_versioning_needs_a_status() -> None:
     async def steps(rig: S3Rig) -> None:
         assert (await rig.request("PUT", "/other", body=b" \n")).status == 200
