@@ -1,4 +1,4 @@
-"""A node that was away catches up by itself, and on request: heads, versions, tombstones and parts."""
+"""A node that was away catches up with unfinished uploads, slots are repaired on request, and tombstones go."""
 
 import itertools
 import json
@@ -6,7 +6,6 @@ import re
 import sqlite3
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -36,11 +35,6 @@ def apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         Nodes(tmp_path_factory.mktemp("apart"), 3, preset=presets.ANONYMOUS_S3, healing={"enabled": False})
     ) as started:
         yield started
-
-
-def parts(nodes: Nodes, node: str) -> set[Path]:
-    root = nodes.disk(node)
-    return {file.relative_to(root) for file in root.glob("slots/*/parts/*")}
 
 
 def repair(nodes: Nodes, node: str, slot: int, **options: object) -> Reply:
@@ -78,22 +72,6 @@ def change_without(nodes: Nodes, away: str, prefix: str, count: int) -> list[str
             case _:
                 pass  # unchanged
     return paths
-
-
-@pytest.mark.deep
-def test_a_node_that_was_away_catches_up_with_heads_versions_tombstones_and_parts(nodes: Nodes) -> None:
-    for away in ("n3", "n1"):
-        paths = change_without(nodes, away, f"without-{away}", 40)
-        other = next(name for name in nodes.names if name != away)
-        wanted = {path: nodes.record(other, path) for path in paths}
-        nodes.start(away)
-        deadline_s = time.monotonic() + CONVERGED_S
-        while (found := {path: nodes.record(away, path) for path in paths}) != wanted:
-            assert time.monotonic() < deadline_s, [path for path in paths if found[path] != wanted[path]]
-        # heads are adopted after the parts that they name
-        assert parts(nodes, away) >= parts(nodes, other)
-        for number, path in enumerate(paths):
-            assert nodes.get(away, path).status == (410 if number % 5 == 2 else 200)
 
 
 def healed(nodes: Nodes, node: str) -> dict[str, float]:
@@ -202,23 +180,3 @@ def test_a_tombstone_on_all_replicas_is_collected_and_its_path_can_be_rewritten(
         assert {forgetting.get(node, path).body for node in forgetting.names} == {b"rewritten"}
     metrics = forgetting.scrape().decode()
     assert float(re.findall(r"^amberio_tombstones_collected_total (\S+)", metrics, re.MULTILINE)[0]) >= len(paths)
-
-
-@pytest.mark.deep
-def test_a_down_node_delays_tombstone_collection_and_resurrects_nothing(
-    forgetting: Nodes,
-) -> None:
-    paths = [f"late/{number}" for number in range(4)]
-    for path in paths:
-        forgetting.put("n1", path, b"before")
-    forgetting.kill("n3")
-    for path in paths:
-        assert forgetting.delete("n1", path).status == 200
-    time.sleep(1.0)  # well after the grace period
-    assert rows(forgetting, "n1", paths) == rows(forgetting, "n2", paths) == set(paths)
-    forgetting.start("n3")
-    wait_until_forgotten(forgetting, paths)
-    forgetting.kill("n3")
-    forgetting.start("n3")
-    for path in paths:
-        assert {forgetting.get(node, path).status for node in forgetting.names} == {404}

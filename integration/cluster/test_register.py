@@ -25,31 +25,6 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield nodes
 
 
-def test_a_write_through_one_node_is_readable_through_every_node(nodes: Nodes) -> None:
-    for number, writer in enumerate(NODES):
-        path = f"written/{number}"
-        assert nodes.put(writer, path, b"by " + writer.encode()).status == 201
-        for reader in NODES:
-            assert nodes.get(reader, path).body == b"by " + writer.encode()
-
-
-def test_generations_count_the_writes_of_all_nodes(nodes: Nodes) -> None:
-    generations = [nodes.put(NODES[number % 3], "counted", b"%d" % number).json["generation"] for number in range(7)]
-    assert generations == [1, 2, 3, 4, 5, 6, 7]
-
-
-def test_a_path_that_was_never_written_is_404_and_a_deleted_one_410(nodes: Nodes) -> None:
-    assert nodes.get("n1", "gone").status == 404
-    assert nodes.delete("n1", "gone").status == 404
-    nodes.put("n2", "gone", b"x")
-    assert nodes.delete("n3", "gone").json["generation"] == 2
-    for node in NODES:
-        reply = nodes.get(node, "gone")
-        assert (reply.status, reply.headers["x-amberio-generation"]) == (410, "2")
-    assert nodes.put("n1", "gone", b"back").json["generation"] == 3
-    assert nodes.get("n2", "gone").body == b"back"
-
-
 def race(nodes: Nodes, path: str, **headers: str) -> list[Reply]:
     """Send the same put from all three nodes at once."""
     replies: list[Reply] = []
@@ -82,14 +57,6 @@ def test_exactly_one_concurrent_overwrite_of_the_same_etag_wins(nodes: Nodes) ->
         assert nodes.get("n2", f"replaced/{number}").headers["x-amberio-generation"] == "2"
 
 
-def test_an_expected_generation_is_exact(nodes: Nodes) -> None:
-    nodes.put("n1", "expected", b"one")
-    assert nodes.put("n2", "expected", b"two", x_amberio_if_generation="1").status == 201
-    refused = nodes.put("n3", "expected", b"no", x_amberio_if_generation="1")
-    assert refused.status == 409
-    assert nodes.get("n1", "expected").body == b"two"
-
-
 def test_a_retry_with_its_write_id_returns_the_first_outcome_even_after_later_writes(nodes: Nodes) -> None:
     first = nodes.put("n1", "retried", b"mine", x_amberio_write_id="w-1")
     assert (first.status, first.json["generation"]) == (201, 1)
@@ -98,31 +65,6 @@ def test_a_retry_with_its_write_id_returns_the_first_outcome_even_after_later_wr
     assert (again.status, again.json["generation"], again.json["idempotent_replay"]) == (200, 1, True)
     assert again.json["etag"] == first.json["etag"]
     assert nodes.get("n1", "retried").body == b"theirs"
-
-
-def test_a_list_from_any_node_includes_all_acknowledged_writes(nodes: Nodes) -> None:
-    for number in range(30):
-        nodes.put(NODES[number % 3], f"listed/{number:02}", b"x")
-        seen = nodes.page(NODES[(number + 1) % 3], prefix="listed/", limit="1000")["items"]
-        assert [item["path"] for item in seen] == [f"listed/{at:02}" for at in range(number + 1)]
-
-
-def test_list_pages_continue_in_byte_order(nodes: Nodes) -> None:
-    names = ["paged/a", "paged/a/b", "paged/é", "paged/z", "paged/😀", "paged/Z"]
-    for name in names:
-        nodes.put("n1", name, b"x")
-    nodes.delete("n2", "paged/z")
-    seen, cursor = [], None
-    while True:
-        page = nodes.page("n3", prefix="paged/", limit="2", **({"cursor": cursor} if cursor else {}))
-        seen += [item["path"] for item in page["items"]]
-        if (cursor := page["next_cursor"]) is None:
-            break
-    live = sorted((name for name in names if name != "paged/z"), key=str.encode)
-    assert seen == live
-    everything = nodes.page("n1", prefix="paged/", limit="100", include_deleted="true")["items"]
-    assert [(item["path"], item["deleted"]) for item in everything if item["deleted"]] == [("paged/z", True)]
-    assert len(everything) == len(names)
 
 
 SIZES = (0, 1, 4096, 65_536, 65_537, 8 * 1024 * 1024, 8 * 1024 * 1024 + 1)

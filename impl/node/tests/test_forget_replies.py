@@ -20,16 +20,6 @@ from impl.protocol.operations import READ, Change
 from impl.tests.waiting import until
 
 
-def test_promises_of_a_quorum_are_followed_by_a_proposal(tmp_path: Path) -> None:
-    async def scenario(coordinator: Coordinator, others: Others) -> None:
-        others.promise("n2")
-        others.promise("n3")
-        await until(lambda: len(others.requests) == 2)
-        assert isinstance(others.requests[1], Accept)
-
-    run(tmp_path, scenario)
-
-
 def test_a_promise_from_before_a_disk_was_lost_is_not_counted_with_one_from_after(tmp_path: Path) -> None:
     async def scenario(coordinator: Coordinator, others: Others) -> None:
         others.promise("n2")

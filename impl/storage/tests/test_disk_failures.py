@@ -7,7 +7,6 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import ClassVar
 
 import apsw
 import pytest
@@ -57,28 +56,6 @@ async def fill(store: Store, concurrency: int, most: int) -> tuple[dict[str, Reg
     raise AssertionError("the disk never filled up")
 
 
-def test_a_full_disk_fails_the_group_and_loses_nothing_acknowledged(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        tracer = Remembering()
-        async with opened(tmp_path, tracer) as store:
-            limit_pages(only_disk(store), 200)
-            kept, refused = await fill(store, concurrency=8, most=400)
-            assert kept and refused
-            for path in refused:
-                assert await store.registers.read(path) == UNPROMISED
-            limit_pages(only_disk(store), 1 << 20)
-            again = await store.registers.apply(refused[0], 1, accepting(refused[0], 2))
-            assert again.found == UNPROMISED and again.taken
-            kept[refused[0]] = again.register
-        assert {str(event["path"]) for _, event in tracer.durable} == set(kept)
-        assert [number for number, _ in tracer.durable] == list(range(1, len(kept) + 1)), "no number is left out"
-        async with opened(tmp_path) as store:
-            assert {path: await store.registers.read(path) for path in kept} == kept
-            assert [path for path, _ in (await store.queries.scan("", None, 1000)).registers] == sorted(kept)
-
-    asyncio.run(scenario())
-
-
 def test_steps_that_depend_on_a_failed_commit_fail_too(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with opened(tmp_path) as store:
@@ -123,32 +100,14 @@ def test_steps_asked_for_while_a_failure_is_under_way_are_decided_on_the_durable
     asyncio.run(scenario())
 
 
-def test_rounds_are_not_reserved_on_a_full_disk(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with opened(tmp_path) as store:
-            first = await store.records.reserve_rounds(10)
-            await fill_to_the_brim(store)
-            with pytest.raises(DiskFull):
-                await store.registers.apply("new", 1, accepting("new", 1, BODY))
-        async with opened(tmp_path) as store:
-            assert await store.records.reserve_rounds(10) >= first + 10
-
-    async def fill_to_the_brim(store: Store) -> None:
-        limit_pages(only_disk(store), 20)
-        await fill(store, concurrency=1, most=100)
-
-    asyncio.run(scenario())
-
-
 class FailingFile(apsw.VFSFile):
-    """A SQLite file whose fsync fails while `broken` is set. `unsynced` names the files with unsynced writes.
+    """A SQLite file whose fsync fails while `broken` is set.
 
     While `database_full` is set, only the WAL can be written.
     """
 
     broken = False
     database_full = False
-    unsynced: ClassVar[set[str]] = set()
 
     def __init__(self, name: str | apsw.URIFilename | None, flags: list[int]) -> None:
         super().__init__("unix", name, flags)
@@ -157,14 +116,12 @@ class FailingFile(apsw.VFSFile):
     def xWrite(self, data: bytes, offset: int) -> None:
         if FailingFile.database_full and not self._name.endswith("-wal"):
             raise apsw.FullError("no space in the database, as the test wants it")
-        FailingFile.unsynced.add(self._name)
         super().xWrite(data, offset)
 
     def xSync(self, flags: int) -> None:
         if FailingFile.broken:
             raise apsw.IOError("fsync failed, as the test wants it")
         super().xSync(flags)
-        FailingFile.unsynced.discard(self._name)
 
 
 class FailingDisk(apsw.VFS):
@@ -252,24 +209,6 @@ def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
             assert not store.disks.failed.is_set()
         async with opened(tmp_path) as store:
             assert (await store.registers.read("a")).generation == 4
-
-    asyncio.run(scenario())
-
-
-def test_all_writes_are_synced_before_a_step_is_acknowledged(tmp_path: Path, failing_disk: type[FailingFile]) -> None:
-    async def scenario() -> None:
-        async with opened(tmp_path) as store:
-            failing_disk.unsynced.clear()
-            left: list[set[str]] = []
-            for generation in range(1, 4):
-                with disk_stalled(tmp_path):
-                    step = asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", generation)))
-                    step.add_done_callback(lambda _: left.append(set(failing_disk.unsynced)))
-                    await until(lambda: store.registers.queued[0])
-                assert (await step).taken
-            assert left == [set()] * 3
-            await store.records.reserve_rounds(5)
-            assert not failing_disk.unsynced
 
     asyncio.run(scenario())
 

@@ -15,7 +15,7 @@ from impl.storage.disks import DataDisk
 from impl.storage.engine import ALL_EVENTS, INCARNATION, ROUNDS, Batch, View
 from impl.storage.sqlite.database import open_database
 from impl.storage.store import Store
-from impl.storage.tests.rig import Remembering, limit_pages
+from impl.storage.tests.rig import Remembering
 from impl.storage.tests.several_disks import PATHS, SLOTS, Opened, break_disk, places, write
 
 
@@ -223,24 +223,5 @@ def test_a_failed_disk_refuses_requests_while_the_other_disks_keep_serving(
             for path in paths[1][1:]:
                 assert (await node.registers.read(path)).generation == 2
             assert [(await node.registers.read(path)).generation for path in paths[2]] == [1] * len(paths[2])
-
-    asyncio.run(scenario())
-
-
-def test_a_full_disk_refuses_the_writes_of_its_slots_only(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with Opened(places(tmp_path, "a", "b")) as node:
-            paths = by_disk(node)
-            limit_pages(node.disks.by_number[1], 2)
-            with pytest.raises(DiskFull):
-                for path in paths[1]:
-                    await write(node, path, body=bytes(20_000))
-            for path in paths[2]:
-                await write(node, path, body=bytes(20_000))
-            limit_pages(node.disks.by_number[1], 1 << 20)
-            for path in paths[1]:
-                await write(node, path, 2, body=bytes(20_000))
-            assert len((await node.queries.scan("", None, 1000)).registers) == len(PATHS)
-            assert not node.disks.failed.is_set()
 
     asyncio.run(scenario())

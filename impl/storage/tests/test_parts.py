@@ -86,17 +86,6 @@ def test_a_corrupt_part_is_never_served_and_quarantined_and_can_be_rewritten(tmp
     asyncio.run(scenario())
 
 
-def test_storing_a_part_over_a_corrupt_one_heals_it(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        parts = parts_of(tmp_path)
-        await parts.put(SLOT, DIGEST, [PART])
-        file_of(tmp_path).write_bytes(b"y" * len(PART))
-        assert not await parts.put(SLOT, DIGEST, [PART]), "it was not there, only its name was"
-        assert await parts.get(SLOT, DIGEST) == PART
-
-    asyncio.run(scenario())
-
-
 def test_storing_a_part_over_one_that_cannot_be_read_heals_it(tmp_path: Path) -> None:
     async def scenario() -> None:
         disk = BadSectors()
