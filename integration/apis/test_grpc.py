@@ -109,6 +109,15 @@ def test_conditions_are_exact_and_a_retry_takes_effect_once(alice: Client, bucke
     assert alice.call("GetObject", path, if_none_match=second.etag).not_modified
 
 
+def test_versions_are_read_and_deleted_by_their_id(alice: Client, s3: Any, bucket: str) -> None:
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    path = f"{bucket}/a"
+    put, marker = alice.call("PutObject", path, data=b"old"), alice.call("DeleteObject", path)
+    assert marker.delete_marker and alice.call("GetObject", path, version_id=put.version_id).data == b"old"
+    alice.call("DeleteObject", path, version_id=marker.version_id)
+    assert alice.call("GetObject", path).data == b"old"
+
+
 def test_a_large_object_is_streamed_or_read_in_ranges(nodes: GrpcNodes, alice: Client, bucket: str) -> None:
     path = f"{bucket}/large"
     alice.upload(path, (LARGE[at : at + MIB] for at in range(0, len(LARGE), MIB)), size=len(LARGE)).result()

@@ -173,6 +173,21 @@ def test_a_query_reads_the_plaintext_and_no_more_than_it_needs(s3: Any, at: At) 
             selected(s3, "DROP TABLE S3Object", {"CSV": {}}, **at, **CUSTOMER)
 
 
+def test_without_the_customers_key_nothing_is_read_or_added(nodes: Nodes, s3: Any, at: At) -> None:
+    s3.put_object(**at, Body=b"x", **CUSTOMER)
+    begun = at | {"UploadId": s3.create_multipart_upload(**at, **CUSTOMER)["UploadId"]}
+    for key, code, status in (({}, "InvalidRequest", 400), (WRONG, "AccessDenied", 403)):
+        with refused(code, status):
+            s3.get_object(**at, **key)
+        with refused(str(status)):
+            s3.head_object(**at, **key)
+        with refused(code, status):
+            s3.copy_object(**at, CopySource=at, **{f"CopySource{name}": value for name, value in key.items()})
+        with refused("InvalidRequest"):
+            s3.upload_part(**begun, PartNumber=1, Body=b"x", **key)
+    assert nodes.get("n1", f"{at['Bucket']}/k").status == 400
+
+
 def test_a_request_that_contradicts_itself_writes_nothing(s3: Any, at: At) -> None:
     for asked, code in (
         (CUSTOMER | {"ServerSideEncryption": "AES256"}, "InvalidArgument"),

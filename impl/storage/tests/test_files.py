@@ -1,9 +1,10 @@
 """The engine `files` stores human-readable files, and detects manual edits and corruption in them."""
 
 import asyncio
+import errno
 import json
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path, PurePath
 
 import pytest
@@ -11,7 +12,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from impl.base.environment import Disk, RealDisk
-from impl.base.errors import ConfigError, Damaged, InternalError
+from impl.base.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.base.model import Ballot, Register
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.storage.engine import Batch, CorruptRows, Engine, Put
@@ -158,6 +159,29 @@ def test_a_directory_that_is_quarantined_twice_is_kept_twice(tmp_path: Path) -> 
         engine.commit(put(1))
         quarantine("files", tmp_path, "damaged", RealDisk())
     assert sorted(each.name for each in tmp_path.iterdir()) == ["files.damaged", "files.damaged-2"]
+
+
+class FillingDisk(RealDisk):
+    is_full = False
+
+    def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
+        if self.is_full:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        super().write_durably(file, chunks)
+
+
+def test_a_full_disk_takes_no_commit_loses_none_and_can_be_opened(tmp_path: Path) -> None:
+    engine = files(tmp_path, disk := FillingDisk())
+    engine.commit(put(1))
+    disk.is_full = True
+    with pytest.raises(DiskFull):
+        engine.commit(put(2))
+    engine.close()
+    engine = files(tmp_path, disk)
+    assert engine.read_all([CAT]) == {CAT: register(1)}
+    disk.is_full = False
+    engine.commit(put(3))
+    assert files(tmp_path).read_all([CAT]) == {CAT: register(3)}
 
 
 @pytest.mark.parametrize("written", [name for name, kind in ENGINES.items() if kind.is_durable])
