@@ -177,6 +177,7 @@ def test_a_broken_spec_is_an_error(tmp_path: Path, config: str, message: str) ->
         simulated(tmp_path, GAME, config)
 
 
+@pytest.mark.deep
 def test_behaviours_stay_within_a_constraint(tmp_path: Path) -> None:
     assert max(steps[-1].state["total"] for steps in simulated(tmp_path, GAME, "CONSTRAINT Small").all) == 3
 

@@ -29,6 +29,7 @@ def checker(command: str) -> Result:
     return CliRunner().invoke(main.app, command, catch_exceptions=False)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("name", ["verdict.json", "report.html", "junit.xml"])
 @pytest.mark.parametrize("link", ["{}", "rechecked/{}", "rechecked"])
 def test_reports_are_not_written_through_links(run: Path, tmp_path: Path, name: str, link: str) -> None:
@@ -50,6 +51,7 @@ def test_a_device_in_a_run_is_not_read(run: Path, command: str, name: str) -> No
     assert result.exit_code == 2 and "not a regular file" in result.output
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "content",
     [b'{"id": "\xff"}', b'{"x":' + b"[" * 100_000, b'{"started_ms": 9000000000000000000}'],
@@ -77,6 +79,7 @@ def test_an_error_of_the_checker_is_reported_beside_an_earlier_verdict(
     assert "ZeroDivisionError" in Path("junit.xml").read_text()
 
 
+@pytest.mark.deep
 def test_a_log_in_which_the_spec_takes_no_step_is_not_accepted(run: Path) -> None:
     write_manifest(Path(), UNSPLIT | {'event = "Raise"': 'event = "Look"'})
     write_log(run, [line("a", "Boot"), line("a", "Look", 0, source=None, peers=[])])

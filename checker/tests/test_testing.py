@@ -87,6 +87,7 @@ def test_a_test_fails_with_the_explanation_unless_its_history_is_accepted(tmp_pa
     assert "stale-read at key x" in found["Forgetful"] and "the history shows nothing" in found["Unreachable"]
 
 
+@pytest.mark.deep
 def test_a_test_fails_with_the_explanation_unless_its_trace_is_accepted(tmp_path: Path) -> None:
     (tmp_path / "spec").mkdir()
     (tmp_path / "spec/Counter.tla").write_text(SPEC)

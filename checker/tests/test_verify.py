@@ -31,6 +31,7 @@ def stolen(lock: LockRun) -> str:
     return lock.add("b", "Take", "door", "a.1.4", fence=35, was_fence=15, mode="hasty")
 
 
+@pytest.mark.deep
 def test_a_valid_run_is_accepted_with_every_event_counted(lock: LockRun) -> None:
     lock.turns(7, "door")
     lock.turns(5, "gate", ("b", "c"))
@@ -44,7 +45,7 @@ def test_a_valid_run_is_accepted_with_every_event_counted(lock: LockRun) -> None
     assert verdict.replay.never_taken == ["Take mode=hasty", "Look held=true"]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("seed", range(3))
 def test_another_linear_extension_gives_the_same_verdict(lock: LockRun, seed: int) -> None:
     lock.turns(7, "door")
@@ -53,6 +54,7 @@ def test_another_linear_extension_gives_the_same_verdict(lock: LockRun, seed: in
     assert (verdict.status, verdict.events) == ("accepted", 38)
 
 
+@pytest.mark.deep
 def test_a_refused_event_is_explained_by_the_conjunct_that_is_false(lock: LockRun) -> None:
     event = stolen(lock)
     lock.turns(5, "gate")
@@ -80,7 +82,7 @@ def test_a_refused_event_is_explained_by_the_conjunct_that_is_false(lock: LockRu
     assert verdict.replay.coverage["Take"]["all"] == 2 + 5
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_steps_that_the_node_could_have_taken_instead_are_listed(lock: LockRun) -> None:
     lock.turns(1)
     take = lock.add("b", "Take", "door", "a.1.4", fence=25, was_fence=15, mode="hasty")
@@ -91,7 +93,7 @@ def test_the_steps_that_the_node_could_have_taken_instead_are_listed(lock: LockR
     assert (event_of(refusal).id, event_of(refusal).enabled) == (give, ["Give it back"])
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_false_universal_quantifier_shows_the_elements_that_fail(lock: LockRun) -> None:
     lock.turns(2)
     late = lock.add("b", "Look", "door", "a.1.3", fence=15, held=False)
@@ -119,7 +121,7 @@ def test_all_refused_traces_are_listed_and_those_beside_them_accepted(lock: Lock
     assert any("7 traces were refused" in note for note in verdict.notes)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_received_message_that_differs_from_the_sent_one_is_refused(lock: LockRun) -> None:
     lock.turns(1)
     lock.files["b", 1][1]["fence"] = 16
@@ -128,7 +130,7 @@ def test_a_received_message_that_differs_from_the_sent_one_is_refused(lock: Lock
     assert "Look says fence 16, but its cause a.1.3, Take, says fence 15" in refusal.explanation
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("causes", "expected"),
     [
@@ -151,6 +153,7 @@ def test_an_event_with_other_causes_than_the_manifest_allows_is_refused(
     assert refusal.name == "causes" and expected in refusal.explanation
 
 
+@pytest.mark.deep
 def test_an_inadequate_run_is_not_accepted(lock: LockRun) -> None:
     lock.turns(2)
     verdict = checked(lock, id="r7", adequate=False, inadequate=["no fault bit"])
@@ -158,18 +161,20 @@ def test_an_inadequate_run_is_not_accepted(lock: LockRun) -> None:
     assert verdict.reasons == ["the run is inadequate: no fault bit"]
 
 
+@pytest.mark.deep
 def test_the_verdict_says_what_the_run_left_unchecked(lock: LockRun) -> None:
     lock.turns(2)
     assert "healing is off" in checked(lock, unchecked=["healing is off"]).notes
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_refused_trace_stays_refused_in_an_inadequate_run(lock: LockRun) -> None:
     stolen(lock)
     verdict = checked(lock, adequate=False, inadequate=["no fault bit"])
     assert (verdict.status, verdict.exit_code) == ("refused", 1)
 
 
+@pytest.mark.deep
 def test_a_problem_of_the_run_itself_is_a_refusal_wherever_the_verdict_is_shown(lock: LockRun, tmp_path: Path) -> None:
     lock.turns(2)
     lock.write(problems=["n2 cannot read k001 any more"])
@@ -189,6 +194,7 @@ def test_a_verdict_notes_a_missing_run_file(lock: LockRun) -> None:
     assert verify(lock.write(id="run"), options).notes == []
 
 
+@pytest.mark.deep
 def test_a_trace_module_that_checks_nothing_gives_no_verdict(lock: LockRun) -> None:
     lock.turns(2)
     module = lock.manifest.parent / "LockTrace.tla"
@@ -201,6 +207,7 @@ def test_a_trace_module_that_checks_nothing_gives_no_verdict(lock: LockRun) -> N
     assert "the canary was accepted" in verdict.reasons[0]
 
 
+@pytest.mark.deep
 def test_a_trace_module_that_jumps_over_events_gives_no_verdict(lock: LockRun) -> None:
     lock.turns(4)
     module = lock.manifest.parent / "LockTrace.tla"
@@ -215,6 +222,7 @@ def test_a_trace_module_that_jumps_over_events_gives_no_verdict(lock: LockRun) -
     assert "distinct states where" in verdict.reasons[0]
 
 
+@pytest.mark.deep
 @pytest.mark.usefixtures("late_tlc")
 def test_a_tlc_that_does_not_end_in_time_gives_no_verdict_whatever_it_has_accepted(lock: LockRun) -> None:
     lock.turns(2)
@@ -231,6 +239,7 @@ def test_an_unparsable_trace_module_gives_sanys_error_and_no_verdict(lock: LockR
     assert "at line 2" in verdict.reasons[0]
 
 
+@pytest.mark.deep
 def test_an_event_that_tlc_cannot_evaluate_is_named(lock: LockRun) -> None:
     lock.turns(2)
     spec = lock.manifest.parent / "Lock.tla"
@@ -260,6 +269,7 @@ def test_there_is_no_verdict_without_java(lock: LockRun, monkeypatch: pytest.Mon
     assert verdict.exit_code == 2 and "there is no Java" in verdict.reasons[0]
 
 
+@pytest.mark.deep
 def test_the_command_gives_the_verdict_in_its_exit_code_in_files_and_in_words(lock: LockRun, tmp_path: Path) -> None:
     event = stolen(lock)
     lock.write()
@@ -276,6 +286,7 @@ def test_the_command_gives_the_verdict_in_its_exit_code_in_files_and_in_words(lo
     assert not (lock.path / "verdict.json").exists()
 
 
+@pytest.mark.deep
 def test_the_command_prints_the_verdict_as_json(lock: LockRun) -> None:
     lock.turns(2)
     lock.write()
@@ -283,6 +294,7 @@ def test_the_command_prints_the_verdict_as_json(lock: LockRun) -> None:
     assert (result.exit_code, json.loads(result.stdout)["status"]) == (0, "accepted")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("jar", ["no such.jar", "no tlc.jar", "no zip.jar"])
 def test_an_unusable_tlc_jar_gives_no_verdict(lock: LockRun, tmp_path: Path, jar: str) -> None:
     lock.turns(1)
@@ -342,7 +354,7 @@ def test_a_further_spec_is_replayed_even_if_the_run_has_no_event_for_its_canary(
     assert [each.action for each in verify(lock.write(), Options(lock.manifest)).refused_events] == ["Crack"]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_further_spec_of_the_same_log_is_replayed(tmp_path: Path) -> None:
     common = 'spec.module = "Bell"\nlog.files = "*.ndjson"\n'
     (tmp_path / "Bell.tla").write_text("---- MODULE Bell ----\nVARIABLE x\nInit == x = 0\n====")

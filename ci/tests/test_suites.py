@@ -111,6 +111,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
     return run
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("options", "ran"),
     [
@@ -123,6 +124,7 @@ def test_a_suite_runs_its_tests_at_its_size(run: Run, options: tuple[str, ...], 
     assert run(MARKED, *options)[:2] == (0, ran)
 
 
+@pytest.mark.deep
 def test_generated_inputs_are_repeatable_and_independent_of_the_commit_and_of_other_tests(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -137,6 +139,7 @@ def test_generated_inputs_are_repeatable_and_independent_of_the_commit_and_of_ot
     assert run(GENERATED, "--suite=test", "-n1", "-k", "not other")[1] == first
 
 
+@pytest.mark.deep
 def test_an_area_runs_only_the_tests_in_its_folders(run: Run, tmp_path: Path) -> None:
     for folder in ("impl/node", "impl/api", "impl/services/recovery"):
         (tmp_path / folder).mkdir(parents=True)
@@ -158,6 +161,7 @@ def test_a_test_that_does_not_run_fails_the_gate(run: Run, tests: str) -> None:
     assert code in (1, 2) and "no engine" in output
 
 
+@pytest.mark.deep
 def test_the_gate_allows_only_a_strictly_expected_failure_of_a_listed_defect(run: Run, tmp_path: Path) -> None:
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs/known-issues.md").write_text("### Listed\n")
@@ -166,6 +170,7 @@ def test_the_gate_allows_only_a_strictly_expected_failure_of_a_listed_defect(run
     assert "2 failed, 1 xfailed" in run(tests, "--suite=gate")[2]
 
 
+@pytest.mark.deep
 def test_the_shards_run_each_test_once(run: Run) -> None:
     first, second = (run(MANY_CASES, "--suite=deep", f"--shard={shard}/2")[1] for shard in (1, 2))
     assert first and second and list((first + second).values()) == [1] * 40
@@ -196,6 +201,7 @@ def test_no_test_finds_the_users_credentials_or_sends_local_requests_to_a_proxy(
     assert run(SEARCHING, f"--suite={suite}", "-p", "ci.isolation")[:2] == (0, {})
 
 
+@pytest.mark.deep
 def test_a_deprecation_warning_fails_a_test_if_our_own_code_causes_it(run: Run) -> None:
     code, passed, output = run(DEPRECATED, "-p", "ci.deprecations", "-p", "ci.folder_results", "--by-folder")
     assert (code, passed) == (1, {"botocore.auth": 1})

@@ -13,6 +13,7 @@ from impl.base.memoize import memoize
 POLICY = '{"Statement": {"Sid": "%s", "Effect": "Allow", "Action": "*", "Resource": "*"}}'
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "parse",
     [_epoch_s, _split_credential, lambda text: of_account(text, ""), lambda text: parse_identity(POLICY % text, "")],

@@ -31,6 +31,7 @@ for _ in range(300):
 """
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "use",
     ["""msgspec.json.decode('{"x": {"a": 5}}', type=Outer)""", "unpack('k', pack('k', Outer(Inner(5))), Outer)[0]"],

@@ -156,6 +156,7 @@ def test_every_key_has_a_case() -> None:
     }
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("send, key, value", CASES)
 def test_a_key_has_its_true_value(acme: Account, send: Request, key: str, value: Any) -> None:
     is_pattern = isinstance(value, str)
@@ -166,6 +167,7 @@ def test_a_key_has_its_true_value(acme: Account, send: Request, key: str, value:
     assert outcome(send, acme=acme) in ("ok", "PreconditionFailed", "NoSuchKey")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "version, condition, is_denied",
     [
@@ -195,6 +197,7 @@ def test_only_encrypted_uploads_pass_a_policy_that_demands_encryption(acme: Acco
     assert found == ("AccessDenied" if mode == "plain" else "ok")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("operation", ["UploadPart", "CompleteMultipartUpload"])
 def test_an_encryption_header_may_be_repeated_but_not_changed_in_an_upload(acme: Account, operation: str) -> None:
     s3 = acme.owner.client("s3", "n1")

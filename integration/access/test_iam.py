@@ -88,6 +88,7 @@ def test_a_session_token_is_not_accepted_altered_borrowed_or_without_its_secret(
         assert reads(Caller(owner.nodes, keys | change), bucket) == expected
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("version", ["s3v4", "s3"])
 def test_presigned_urls_and_forms_are_verified_and_die_with_their_key(owner: Caller, version: str) -> None:
     bucket, user = owner.bucket("k", "l"), owner.user("ann", allow("s3:*"))
@@ -125,6 +126,7 @@ def test_neither_the_body_nor_the_time_nor_the_service_of_a_call_goes_unchecked(
 # -- keys, sessions and tenants
 
 
+@pytest.mark.deep
 def test_a_revoked_key_and_its_sessions_are_refused_by_every_node_at_once(owner: Caller) -> None:
     user = owner.user("ann")
     session = user.assume(owner.role("reader", {"Principal": {"AWS": user.arn}}, allow("s3:*")))
@@ -135,6 +137,7 @@ def test_a_revoked_key_and_its_sessions_are_refused_by_every_node_at_once(owner:
         assert [outcome(client.list_buckets) for client in clients] == expected
 
 
+@pytest.mark.deep
 def test_a_role_of_another_account_takes_the_consent_of_both(owner: Caller, other: Caller) -> None:
     bucket = owner.bucket("red/k", "blue/k")
     trust = {"Principal": {"AWS": other.arn}, "Condition": {"StringEquals": {"sts:ExternalId": "agreed"}}}
@@ -186,6 +189,7 @@ def test_a_user_without_the_right_to_list_all_buckets_sees_those_that_it_may_lis
     assert [bucket["Name"] for bucket in user.s3.list_buckets()["Buckets"]] == [shown]
 
 
+@pytest.mark.deep
 def test_concurrent_changes_on_all_nodes_are_all_kept(owner: Caller) -> None:
     clients = [owner.client("iam", node) for node in owner.nodes.names]
     with ThreadPoolExecutor(3) as pool:
@@ -273,6 +277,7 @@ def test_policies_see_the_tags_that_an_object_has_and_those_that_a_request_sets(
 # -- ACLs, public access block, ownership
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "grant, expected",
     [("Read", "r---"), ("Write", "-w--"), ("ReadACP", "--a-"), ("WriteACP", "---p"), ("FullControl", "rwap")],
@@ -295,6 +300,7 @@ def test_each_grant_allows_what_s3_says_and_nothing_else(
     assert on_object == expected.replace("w", "-")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("flag", ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"])
 def test_each_setting_of_the_public_access_block_has_its_effect_and_no_other(
     nodes: IamNodes, other: Caller, flag: str

@@ -113,6 +113,7 @@ def test_an_issuer_must_be_listed_by_the_operator_and_must_answer(issuer: Issuer
     assert outcome(issuer.sign_in, role=issuer.trusted_by(owner, gone)[1], iss=gone) == "IDPCommunicationError"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "claims, key",
     [(NESTED, "aws:PrincipalTag/kind"), (FLAT, "aws:PrincipalTag/kind"), ({SOURCE: "guest"}, "aws:SourceIdentity")],

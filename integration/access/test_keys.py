@@ -82,6 +82,7 @@ def test_a_key_is_replaced_without_a_restart_and_its_account_keeps_its_buckets(n
     ]
 
 
+@pytest.mark.deep
 def test_the_name_of_a_former_account_returns_only_with_its_key_or_on_purpose(nodes: Nodes) -> None:
     alice, stranger = Client(nodes, "AKIAALICE"), Client(nodes, "AKIASTRANGER")
     others = {"AKIABOB": "bob", "AKIAROOT": "root"}

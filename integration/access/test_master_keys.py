@@ -222,6 +222,7 @@ def test_vault_wraps_data_keys_and_its_revocations_count_at_once(vault: str, tmp
         assert token.read_text() not in nodes.log("n1")
 
 
+@pytest.mark.deep
 def test_a_reload_that_drops_a_key_in_use_says_so(tmp_path: Path) -> None:
     with running(nodes := OperatedNodes(tmp_path, 1, more=with_keys(OLD))):
         nodes.as_root().create_bucket(Bucket="secrets")

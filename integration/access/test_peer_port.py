@@ -39,6 +39,7 @@ def command(nodes: Nodes, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(whole, capture_output=True, text=True, timeout=30, env=environment)
 
 
+@pytest.mark.deep
 def test_a_crowd_at_the_clients_port_does_not_keep_a_restarted_node_out(nodes: Nodes) -> None:
     with ExitStack() as crowd:
         for port in nodes.ports.values():
@@ -91,6 +92,7 @@ def test_drain_and_join_work_over_the_tls_peer_port(nodes: Nodes, tmp_path: Path
     assert "does not answer" in command(nodes, "join", url, "--node", "n2", "--wait", "0").stderr
 
 
+@pytest.mark.deep
 def test_reloads_replace_certificates_and_their_authority_and_refuse_a_step_that_is_too_early(tmp_path: Path) -> None:
     old, new = of_an_authority(tmp_path, "old"), of_an_authority(tmp_path, "new")
     used = {name: Path(shutil.copy(file, tmp_path / name)) for name, file in old.items()}

@@ -49,6 +49,7 @@ def test_the_reference_lists_exactly_the_native_and_internal_routes() -> None:
     assert listed == {each for each in served() if each[1].startswith(("/_/api/", "/_metrics", "/internal/"))}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("who", ["nobody", "bob"])
 def test_every_protected_route_refuses_an_unauthorized_caller(nodes: Nodes, who: str) -> None:
     requests = list(dict.fromkeys(served()))
@@ -78,6 +79,7 @@ def test_resources_outside_buckets_need_a_root_key(nodes: Nodes) -> None:
     assert nodes.ask_as("root", "GET", "/_metrics").status == 200
 
 
+@pytest.mark.deep
 def test_every_operation_on_a_bucket_refuses_a_request_that_expects_another_owner(nodes: Nodes) -> None:
     named = {"alice": 200, hashlib.sha256(b"alice").hexdigest(): 200, "bob": 403, "111122223333": 403}
     read = (

@@ -45,6 +45,7 @@ def test_any_node_reports_on_all_nodes_and_disks(nodes: Nodes) -> None:
     assert all(0 < disk["free_bytes"] < disk["size_bytes"] for disk in disks)
 
 
+@pytest.mark.deep
 def test_a_file_system_with_two_disks_counts_once_in_a_nodes_free_space(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED, disk_names=("a", "b"))) as node:
         wait_until(lambda: all(disk["size_bytes"] for disk in node.json("disk", "list")))
@@ -108,6 +109,7 @@ def test_a_node_with_a_faulty_configuration_says_so_and_is_not_restarted(nodes: 
     assert nodes.json("cluster", "reload")["n3"] == {"refused": [], "restart_needed": [], "missing_keys": []}
 
 
+@pytest.mark.deep
 def test_each_change_and_denial_is_one_event_and_a_read_is_none(nodes: Nodes) -> None:
     nodes.request("PUT /audited", by="alice", at="n2")
     nodes.request("PUT /audited/a", b"x", by="alice", at="n3")
@@ -144,6 +146,7 @@ def test_concurrent_writes_through_one_node_never_exceed_a_quota(nodes: Nodes) -
     assert nodes.json("buckets", "usage", "crowded")["crowded"]["usage"]["objects"] == statuses.count(200) <= 10
 
 
+@pytest.mark.deep
 def test_a_quota_holds_for_each_way_to_write_and_lets_a_full_bucket_shrink(nodes: Nodes) -> None:
     nodes.request("PUT /full")
     nodes.request("PUT /full/a", bytes(60))
@@ -233,6 +236,7 @@ def test_a_configuration_is_restored_without_undoing_more_than_asked(nodes: Node
     assert "alice" in nodes.amberio("buckets", "list").out
 
 
+@pytest.mark.deep
 def test_nothing_that_leaves_the_cluster_has_a_secret(nodes: Nodes, tmp_path: Path) -> None:
     user = nodes.user("discreet", ["s3:*"], ["*"])
     nodes.json("cluster", "support-bundle", tmp_path / "bundle.zip")

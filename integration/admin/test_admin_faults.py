@@ -62,6 +62,7 @@ def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes
     assert recorded >= {f"bytes_max={most}" for most in acknowledged[1:]}
 
 
+@pytest.mark.deep
 def test_a_denial_survives_a_kill_right_after_its_response(tmp_path: Path) -> None:
     with running(nodes := Nodes(tmp_path, 1, preset=presets.CLOSED)):
         assert nodes.request("GET /_admin/v1/cluster", by="alice").status == 403

@@ -27,7 +27,7 @@ from integration.support.load import repeating
 from integration.support.moto_server import Moto
 from integration.support.packages import ROOT, need
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 THIEF = b"""<script>
 try { document.title = "stolen " + sessionStorage.getItem("credentials") } catch (error) { document.title = error.name }
@@ -72,7 +72,6 @@ def console(tab: Any, nodes: Nodes) -> Iterator[Console]:
     assert console.errors == []
 
 
-@pytest.mark.deep
 def test_the_secret_is_neither_sent_nor_kept_and_nothing_comes_from_elsewhere(console: Console) -> None:
     sent: list[Any] = []
     console.page.on("request", lambda request: sent.append(request))
@@ -95,7 +94,6 @@ def test_the_consoles_hmac_is_that_of_python_at_all_lengths_around_a_block(conso
     assert console.page.evaluate(script, texts) == [hmac.digest(*[text.encode()] * 2, "sha256").hex() for text in texts]
 
 
-@pytest.mark.deep
 def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, nodes: Nodes) -> None:
     nodes.json("catalog", "namespaces", "create", "lakehouse.sales.eu")
     table = b'{"name": "orders", "schema": {"type": "struct", "fields": [{"id": 1, "name": "price", "type": "long"}]}}'
@@ -117,7 +115,6 @@ def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, n
     console.inspect("tables")
 
 
-@pytest.mark.deep
 def test_a_bucket_is_attached_warmed_managed_and_detached(console: Console, nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     for key in ("hot/k", *(f"cold/{number}" for number in range(70))):
@@ -163,7 +160,6 @@ def test_a_bucket_is_attached_warmed_managed_and_detached(console: Console, node
         commands(group).commands[group].commands[verb].make_context(verb, rest)  # type: ignore[attr-defined]
 
 
-@pytest.mark.deep
 def test_the_lag_of_write_back_is_shown_and_flushed(console: Console, nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     console.sign_in("cache")
@@ -192,7 +188,6 @@ def attach(console: Console, bucket: Attached, **more: str) -> None:
     console.submit("Attach bucket", **place, **key, **more)
 
 
-@pytest.mark.deep
 def test_files_are_uploaded_previewed_shared_deleted_and_restored(
     console: Console, nodes: Nodes, tmp_path: Path
 ) -> None:
@@ -255,7 +250,6 @@ def test_a_stored_page_cannot_read_the_credentials(console: Console, nodes: Node
     assert console.page.title() == "SecurityError"
 
 
-@pytest.mark.deep
 def test_a_user_whose_policy_names_one_bucket_sees_only_that(console: Console) -> None:
     console.sign_in("policies")
     console.submit("Create policy", Name="read-photos")
@@ -298,7 +292,6 @@ def test_a_user_whose_policy_names_one_bucket_sees_only_that(console: Console) -
     console.sees("No users yet")
 
 
-@pytest.mark.deep
 def test_a_lifecycle_rule_is_previewed_and_enabled_and_the_others_stay_as_they_are(console: Console, s3: Any) -> None:
     tags = [{"Key": "a", "Value": "007"}, {"Key": "b", "Value": "true"}]
     old = {"NoncurrentVersionExpiration": {"NoncurrentDays": 3, "NewerNoncurrentVersions": 2}}
@@ -330,7 +323,6 @@ def test_a_lifecycle_rule_is_previewed_and_enabled_and_the_others_stay_as_they_a
     assert "Expiration" not in s3.head_object(Bucket="photos", Key="2026/notes.txt")
 
 
-@pytest.mark.deep
 def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypted(console: Console, s3: Any) -> None:
     s3.create_bucket(Bucket="vault")
     console.sign_in("objects#bucket=vault")
@@ -354,7 +346,6 @@ def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypte
     console.sees("SSE-KMS, key alias/default")
 
 
-@pytest.mark.deep
 def test_a_trusted_user_can_assume_a_role_until_it_is_deleted(console: Console, nodes: Nodes) -> None:
     dave = nodes.user("dave", ["s3:GetObject"], ["*"])
     console.sign_in("roles")
@@ -369,7 +360,6 @@ def test_a_trusted_user_can_assume_a_role_until_it_is_deleted(console: Console, 
     nodes.json("iam", "users", "delete", "dave", "--force")
 
 
-@pytest.mark.deep
 def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console, nodes: Nodes) -> None:
     console.sign_in("tenants")
     console.submit("Create tenant", Name="acme")
@@ -385,7 +375,6 @@ def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console
     console.sees("No tenants yet")
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize(
     ("page", "button", "check"),
     [("buckets", "Create bucket", "GET /{}"), ("users", "Create group", "GET /?Action=GetGroup&GroupName={}")],
@@ -411,7 +400,6 @@ def test_each_command_of_a_dialog_does_what_its_button_does(
     console.inspect(f"dialog-{page}")
 
 
-@pytest.mark.deep
 def test_verify_shows_the_decision_and_a_timeline(console: Console) -> None:
     console.sign_in("verify")
     console.submit("Verify now")
@@ -423,7 +411,6 @@ def test_verify_shows_the_decision_and_a_timeline(console: Console) -> None:
     assert "What happened" in Path(download.value.path()).read_text()
 
 
-@pytest.mark.deep
 def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: Nodes) -> None:
     console.sign_in("cluster")
     with repeating(lambda: (nodes.request("GET /photos/2026/notes.txt", at="n2"), time.sleep(0.05))):
@@ -440,7 +427,6 @@ def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: N
     console.sees("3 of 3 nodes up")
 
 
-@pytest.mark.deep
 def test_a_page_that_is_open_follows_the_replacement_of_a_node(tab: Any, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 3, preset=presets.ADMINISTERED, replication={"total_slots": 32})) as nodes:
         for number in range(100):

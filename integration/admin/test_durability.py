@@ -170,6 +170,7 @@ def test_every_kind_is_reported_and_has_a_case(nodes: Everything) -> None:
     assert set(nodes.amberio("durability", "--json").json["kinds"]) == set(KINDS) == tested
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_destroyed_data_is_reported(nodes: Everything, case: Case) -> None:
     marker = random.randbytes(16).hex().encode()
@@ -272,6 +273,7 @@ def test_heal_ships_what_the_origin_has_lost_and_a_loss_degrades_the_cluster(nod
     nodes.wait_for("healthy")
 
 
+@pytest.mark.deep
 def test_nothing_is_claimed_of_an_origin_that_cannot_be_read(nodes: Everything) -> None:
     evicted(nodes, "plain/archived-unknown", random.randbytes(16).hex().encode())
     with replaced({nodes.root / "archive": b""}, None):

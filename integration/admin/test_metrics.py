@@ -12,7 +12,7 @@ from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.packages import ROOT
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 SECTIONS = {
     "archive": presets.DIRECTORY_ARCHIVE,

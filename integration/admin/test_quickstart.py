@@ -13,9 +13,12 @@ from pathlib import Path
 
 import pytest
 
+from checker.tests.processes import is_running
 from integration.support.clients import installed, recipe
 from integration.support.cluster import STOP_S, ServerProcess, server, wait_until
 from tracegen.backends.spawning import free_ports
+
+pytestmark = pytest.mark.deep
 
 
 def quickstart(
@@ -30,7 +33,6 @@ def shell(tmp_path: Path) -> dict[str, str]:
     return {"PATH": f"{installed('tools') / 'tools/bin'}:{os.environ['PATH']}", "HOME": str(tmp_path), "AWS_PAGER": ""}
 
 
-@pytest.mark.deep
 def test_what_is_printed_works_when_pasted_and_the_next_start_keeps_keys_and_data(
     tmp_path: Path, shell: dict[str, str]
 ) -> None:
@@ -57,7 +59,6 @@ def test_what_is_printed_works_when_pasted_and_the_next_start_keeps_keys_and_dat
         assert "--nodes is 3, but" in third.printed and "use another directory" in third.printed
 
 
-@pytest.mark.gate
 def test_its_configuration_is_an_ordinary_one(tmp_path: Path) -> None:
     """docs/tutorial/server.md#one-node says how to run the nodes as a service."""
     data = tmp_path / "data"
@@ -69,7 +70,6 @@ def test_its_configuration_is_an_ordinary_one(tmp_path: Path) -> None:
         assert service.interrupt() == 0
 
 
-@pytest.mark.deep
 def test_three_nodes_report_one_that_dies_and_end_together(tmp_path: Path, shell: dict[str, str]) -> None:
     with quickstart(tmp_path / "data", "--nodes", "3") as cluster:
         cluster.wait_until_printed("curl")
@@ -98,13 +98,12 @@ def test_three_nodes_report_one_that_dies_and_end_together(tmp_path: Path, shell
         other_server.shutdown()
 
 
-@pytest.mark.deep
 def test_nodes_end_with_the_process_that_started_them_however_it_ends(tmp_path: Path) -> None:
     with quickstart(tmp_path / "data", "--nodes", "2") as cluster:
         cluster.wait_until_printed("curl")
         nodes = _children(cluster.process.pid)
         cluster.process.kill()
-        wait_until(lambda: not any(_runs(node) for node in nodes), timeout_s=STOP_S)
+        wait_until(lambda: not any(is_running(node) for node in nodes), timeout_s=STOP_S)
 
 
 def test_a_node_ends_with_the_terminal_that_it_was_started_in(tmp_path: Path) -> None:
@@ -122,15 +121,6 @@ def _children(process: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{process}/task/{process}/children").read_text().split()]
 
 
-def _runs(process: int) -> bool:
-    """Return whether a process exists and is not a zombie."""
-    try:
-        return Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
-
-
-@pytest.mark.deep
 @pytest.mark.clients
 def test_the_examples_for_clients_work_as_they_are_written(tmp_path: Path, shell: dict[str, str]) -> None:
     port = str(free_ports(1)[0])

@@ -104,6 +104,7 @@ def test_commands_act_on_exactly_the_key_that_is_named_or_listed(shared: Site, k
     assert shared.json("log", "rehydrate", "logged", "--prefix", path)["objects"] == 1
 
 
+@pytest.mark.deep
 def test_a_list_goes_on_after_the_longest_key(shared: Site) -> None:
     for path in ("longest", f"longest/{'k' * 1024}", "longest/z"):
         shared.request(f"PUT /{path}")

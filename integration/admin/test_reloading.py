@@ -5,9 +5,12 @@ import os
 import signal
 from pathlib import Path
 
+import pytest
+
 from integration.support.cluster import Nodes, running, wait_until
 
 
+@pytest.mark.deep
 def test_a_node_reloads_on_sighup_and_names_what_needs_a_restart(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1)) as nodes:
         file = nodes.config("n1")

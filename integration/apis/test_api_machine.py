@@ -421,9 +421,8 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield nodes
 
 
-@pytest.mark.deep
-def test_the_api_answers_as_a_dict_would(nodes: Nodes) -> None:
-    walk(lambda: ApiMachine(nodes.ports["n1"]), examples=30, steps=40)
+def test_the_api_answers_as_a_dict_would(nodes: Nodes, is_small: bool) -> None:
+    walk(lambda: ApiMachine(nodes.ports["n1"]), examples=15 if is_small else 30, steps=40)
 
 
 class BrokenNodes(Nodes):

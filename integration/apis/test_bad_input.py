@@ -28,6 +28,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         assert nodes.get("n1", "kept").body == b"kept"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("target", "reason"),
     [
@@ -72,6 +73,7 @@ def test_bytes_that_are_not_http_get_status_400(nodes: Nodes) -> None:
     assert raw(nodes, b"\x16\x03\x01 hello\r\n\r\n").startswith(b"HTTP/1.1 400 ")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [100, 1_000_000, 20_000_000])
 def test_a_body_cut_short_writes_nothing(nodes: Nodes, size_bytes: int) -> None:
     head = f"PUT {blob('cut')} HTTP/1.1\r\nHost: x\r\nContent-Length: {size_bytes}\r\n\r\n".encode()

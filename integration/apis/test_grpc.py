@@ -73,6 +73,7 @@ def test_the_basic_bucket_and_object_calls_follow_the_contract(alice: Client) ->
         alice.call("ListObjects", bucket="contract")
 
 
+@pytest.mark.deep
 def test_any_key_names_the_same_object_as_in_s3(alice: Client, s3: Any, bucket: str, is_small: bool) -> None:
     @given(key=st.text(min_size=1, max_size=12), body=st.binary(max_size=20))
     @example(key="/../a b+c%2F?acl#\r", body=b"")
@@ -95,6 +96,7 @@ def test_pages_have_each_key_and_common_prefix_once(alice: Client, bucket: str) 
     assert (pages, last.next_page_token) == ([["b", "c d/"], ["e"]], "")
 
 
+@pytest.mark.deep
 def test_conditions_are_exact_and_a_retry_takes_effect_once(alice: Client, bucket: str) -> None:
     path, create = f"{bucket}/a", {"data": b"one", "if_none_match": "*"}
     first = alice.call("PutObject", path, write_id="w", **create)

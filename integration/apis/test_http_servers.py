@@ -9,8 +9,6 @@ import pytest
 
 from integration.support.cluster import BLOBS, Nodes, Reply, blob, running
 
-pytestmark = pytest.mark.gate
-
 LARGE = bytes(range(256)) * 40_000
 OF_THE_MOMENT = ("date", "last-modified", "x-amberio-challenge", "x-amberio-request-id")
 Request = tuple[str, str, bytes | None, Mapping[str, str]]
@@ -90,6 +88,7 @@ def comparable(reply: Reply) -> tuple[int, dict[str, str], bytes]:
     return reply.status, headers, body
 
 
+@pytest.mark.deep
 def test_both_http_servers_give_the_same_responses(both: tuple[Nodes, Nodes]) -> None:
     for method, target, body, headers in (*WRITES, *READS, *OTHERS):
         httptools, tornado = (nodes.ask("n1", method, target, body, headers) for nodes in both)

@@ -29,7 +29,7 @@ from integration.support.grpc_client import Client, channel_to, messages
 from integration.support.operations import BUCKET, KEY, routing_headers, served
 from integration.support.presets import Preset, token
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 MIB = 2**20
 CROWD = 500
@@ -161,7 +161,6 @@ def flood(node: Node, reader: Reader, is_finished: bool) -> None:
                     writable.unregister(number)
 
 
-@pytest.mark.deep
 def test_no_route_reads_a_document_before_it_has_reserved_the_memory(readers: list[Reader]) -> None:
     assert len(readers) > 50
     assert {each[1:3] for each in readers if each.reserved_bytes < each.size_bytes - FREE_BYTES} == OBJECT_UPLOADS
@@ -172,7 +171,6 @@ def test_no_route_reads_a_large_body_that_it_could_refuse_by_the_head(readers: l
     assert not [each for each in readers if each.who == "bob" and each.target.startswith((TABLE, f"/{BUCKET}/"))]
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize(
     ("reader", "is_finished"),
     [
@@ -188,7 +186,6 @@ def test_a_flood_of_bodies_on_each_kind_of_route_stays_within_the_memory_limit(
     flood(node, reader, is_finished)
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize(("method", "target"), list(all_routes()))
 def test_a_flood_of_bodies_on_any_route_stays_within_the_memory_limit(
     node: Node, readers: list[Reader], method: str, target: str
@@ -219,7 +216,6 @@ def test_a_failed_body_is_freed_when_its_request_ends(node: Node, method: str, t
         assert (peak_mib(node.pid("n1")) - before_mib) * MIB < count * len(body) // 4
 
 
-@pytest.mark.deep
 def test_unread_responses_stay_within_the_memory_limit(node: Node) -> None:
     node.ok("alice", "POST", f"{NAMESPACE}/tables", new("large"))
     for name in "abc":
@@ -231,7 +227,6 @@ def test_unread_responses_stay_within_the_memory_limit(node: Node) -> None:
         assert {each.recv(12)[9:] for each in sent} == {b"200", b"503"}
 
 
-@pytest.mark.deep
 def test_a_stored_file_that_is_huge_when_decoded_costs_only_a_worker(node: Node) -> None:
     with within_limits(node):
         assert (
@@ -242,7 +237,6 @@ def test_a_stored_file_that_is_huge_when_decoded_costs_only_a_worker(node: Node)
         assert reply.status == 400 and b"limits.worker_bytes_max" in reply.body
 
 
-@pytest.mark.deep
 def test_endless_commits_take_half_of_the_workers_until_their_client_disconnects(node: Node) -> None:
     body = json.dumps({"updates": [{"action": "add-schema", "schema": {"x": n + 1}} for n in range(10_000)]}).encode()
     for name in "abc":
@@ -257,7 +251,6 @@ def test_endless_commits_take_half_of_the_workers_until_their_client_disconnects
     wait_until(lambda: len(busy - node.workers()) >= 2)
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("who", ["nobody", "alice"])
 def test_a_flood_of_the_largest_grpc_messages_stays_within_the_memory_limit(node: Node, who: str) -> None:
     proof = [("authorization", f"Bearer {token('AKIAALICE')}")] * (who == "alice")
@@ -269,7 +262,6 @@ def test_a_flood_of_the_largest_grpc_messages_stays_within_the_memory_limit(node
         assert any("other than data" in each.details() for each in calls)
 
 
-@pytest.mark.deep
 def test_a_refused_grpc_message_is_freed_when_its_call_ends(node: Node) -> None:
     body, count = bytes(3 * MIB), 50
     with within_limits(node) as connections:
@@ -320,7 +312,6 @@ def test_the_files_that_the_catalog_writes_count_against_the_quota(node: Node) -
     assert reply.status == 403 and b"quota" in reply.body
 
 
-@pytest.mark.deep
 def test_a_listing_of_large_heads_comes_in_short_pages_and_misses_none(node: Node) -> None:
     def put(key: int, size_bytes: int) -> int:
         tags = "&".join(f"{name}={'%C3%A9' * 256}" for name in range(10))

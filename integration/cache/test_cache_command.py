@@ -69,6 +69,7 @@ def mistake(directory: Path, line: str) -> str:
     return lines[0]
 
 
+@pytest.mark.deep
 def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
     cloud: BucketClient, moto: Moto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -120,6 +121,7 @@ def test_write_back_goes_on_after_a_restart_in_an_outage_and_never_moves_by_acci
         wait_until(lambda: cloud.get("dog.jpg") == b"dog")
 
 
+@pytest.mark.deep
 def test_a_mistake_is_one_line_and_does_not_hinder_the_next_start(
     cloud: BucketClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

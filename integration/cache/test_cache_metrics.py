@@ -13,10 +13,9 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 
-@pytest.mark.deep
 def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": MIB}})) as node:
         bucket = attached(node, moto, ttl_s=0.001, serves_stale=True)
@@ -49,7 +48,6 @@ def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document
             jsonschema.validate(found, schema | {"components": document["components"]})
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_a_read_is_a_hit_unless_it_needs_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
     bucket, sizes = attached(nodes, moto, mode=mode), {"warmed": MIB, "small": 100, "large": 9 * MIB}

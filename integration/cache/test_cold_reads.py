@@ -128,7 +128,7 @@ def test_readers_that_share_a_slow_link_are_never_left_in_silence_and_fetch_each
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", MODES)
 def test_a_range_does_not_wait_for_the_rest_of_a_block_that_another_reader_fetches(mode: str, tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
@@ -201,7 +201,7 @@ def test_a_corrupt_body_that_streams_is_cut_off_and_not_cached(size_bytes: int, 
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", MODES)
 def test_a_body_that_is_replaced_while_it_streams_is_cut_off(mode: str, tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
@@ -215,7 +215,7 @@ def test_a_body_that_is_replaced_while_it_streams_is_cut_off(mode: str, tmp_path
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_lookup_that_another_node_makes_is_not_repeated_because_the_link_is_crowded(tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
         for key in "abcdef":
@@ -243,7 +243,7 @@ def test_a_silent_origin_costs_one_timeout_whichever_node_makes_the_lookup(tmp_p
     simulate(script, tmp_path, origin=USUAL)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_one_reader_soon_fills_a_fast_link_with_a_long_round_trip(tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
         edge.store("a", 40 * MIB)
@@ -260,7 +260,7 @@ ACCESS_PATTERNS: Final = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("pattern", ACCESS_PATTERNS)
 @pytest.mark.parametrize("mode", MODES)
 def test_random_ranges_on_a_slow_link_fetch_little_more_than_themselves_and_only_once(
@@ -279,7 +279,7 @@ def test_random_ranges_on_a_slow_link_fetch_little_more_than_themselves_and_only
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_miss_on_a_slow_link_fetches_little_more_than_its_range(tmp_path: Path) -> None:
     spans = {f"{at}-{at + size - 1}": size for at in (0, 70_001, 500_000) for size in (20_000, 100_000)}
     spans |= {"-20000": 20_000, "-100000": 100_000}
@@ -297,7 +297,7 @@ def test_a_miss_on_a_slow_link_fetches_little_more_than_its_range(tmp_path: Path
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize(("mbit", "step_bytes"), [(2, 4 * KIB), (1000, 8 * KIB)], ids=["sequential", "fast"])
 def test_a_sequential_reader_or_a_fast_link_gets_whole_pages(mbit: int, step_bytes: int, tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
@@ -313,7 +313,7 @@ def test_a_sequential_reader_or_a_fast_link_gets_whole_pages(mbit: int, step_byt
     simulate(script, tmp_path, nodes=1)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_small_range_is_served_in_an_outage_from_the_whole_pages_of_another_node(tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
         for key in "abcdef":
@@ -330,7 +330,7 @@ def test_a_small_range_is_served_in_an_outage_from_the_whole_pages_of_another_no
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_overlapping_ranges_in_pages_of_both_sizes_return_the_right_bytes(tmp_path: Path) -> None:
     async def script(edge: Edge) -> None:
         edge.store("a", size_bytes := 4 * MIB + 300_001)
@@ -345,7 +345,7 @@ def test_overlapping_ranges_in_pages_of_both_sizes_return_the_right_bytes(tmp_pa
     simulate(script, tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [200 * KIB, 600 * KIB])
 def test_lookups_on_a_slow_link_abandon_no_response_unless_the_speed_is_unknown(
     size_bytes: int, tmp_path: Path

@@ -150,6 +150,7 @@ def test_detaching_keeps_each_object_on_the_side_that_was_asked_for(nodes: Nodes
         assert contents(client) == ours | theirs
 
 
+@pytest.mark.deep
 def test_a_first_write_while_the_origin_is_tested_is_shipped(nodes: Nodes, moto: Moto) -> None:
     def write(request: dict[str, Any]) -> None:
         if f"{bucket.origin.bucket}/" in request["PATH_INFO"]:
@@ -178,6 +179,7 @@ def test_changes_after_the_start_of_a_detach_do_not_reach_the_origin(nodes: Node
     assert (client.get("ours/large"), client.get("ours/empty")) == (None, b"later")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("fault", [None, "lose"])
 @pytest.mark.parametrize("change", ["tags", "delete"])
 def test_a_delayed_shipment_does_not_undo_a_newer_change(nodes: Nodes, moto: Moto, change: str, fault: Any) -> None:
@@ -219,6 +221,7 @@ def test_a_replaced_object_is_a_conflict_for_tagging_and_flushing(nodes: Nodes, 
     assert bucket.admin("POST origin/flush")["failed"] == {}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("tags", ["%FF=1", "a=1&a=2", "a=%3C", "aws%3Aown=1"])
 def test_an_object_with_tags_that_no_client_could_set_is_readable(nodes: Nodes, moto: Moto, tags: str) -> None:
     bucket = attached(nodes, moto, mode="write_through", is_read_only=True)
@@ -270,6 +273,7 @@ def test_the_outage_and_backlog_of_one_origin_do_not_stop_another(nodes: Nodes, 
     wait_until(lambda: len(down.origin.listed()) == 5)
 
 
+@pytest.mark.deep
 def test_a_read_only_origin_is_read_and_refuses_writes(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_back", is_read_only=True)
     client, theirs = bucket.clients[0], fill(bucket.origin, "theirs")

@@ -19,7 +19,7 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto
 from integration.support.presets import ADMINISTERED
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 LARGE = random.Random(1).randbytes(24 * MIB + 123)
 OVERHEAD_BYTES = 2 * MIB
@@ -64,7 +64,6 @@ def on_disk(nodes: Nodes, name: str) -> int:
     return size_bytes
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["write_back", "write_through"])
 def test_a_small_write_takes_one_read_and_a_put(tmp_path: Path, moto: Moto, mode: str) -> None:
     """An overwrite takes a second read: to finalize it, or after an object of the origin has been admitted."""
@@ -89,7 +88,6 @@ def test_a_small_write_takes_one_read_and_a_put(tmp_path: Path, moto: Moto, mode
         assert cost("theirs", b"overwritten", 18) == {"GET": 18, "PUT": 9}
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("writer", ["origin", "cluster"])
 def test_cold_readers_fetch_only_what_they_read_and_only_once(nodes: Nodes, moto: Moto, writer: str) -> None:
     bucket = cold(nodes, moto, writer)
@@ -115,7 +113,6 @@ def test_cold_readers_of_up_to_a_mebibyte_share_one_request(nodes: Nodes, moto: 
     assert bucket.admin("GET cache")["saved_requests"] == 11, "the lookup of a write is no fetch"
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [1000, 100_000])
 def test_warmed_and_pinned_objects_are_read_without_the_origin(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
     bucket = cold(nodes, moto, "cluster", body := LARGE[:size_bytes])
@@ -128,7 +125,6 @@ def test_warmed_and_pinned_objects_are_read_without_the_origin(nodes: Nodes, mot
     assert [bucket.clients[2].get(key) for key in ("k", "theirs", "written")] == [body] * 3 and moto.seen == []
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [1000, 100_000])
 def test_each_node_confirms_its_evictions_in_bulk_by_listing_the_origin(
     nodes: Nodes, moto: Moto, size_bytes: int
@@ -142,7 +138,6 @@ def test_each_node_confirms_its_evictions_in_bulk_by_listing_the_origin(
     assert len(moto.seen) <= 2 * len(nodes.names)
 
 
-@pytest.mark.deep
 def test_the_status_counts_each_replica_of_a_body_until_it_is_evicted(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     for key, size_bytes in (("small", 1000), ("large", 100_000), ("pinned", 200_000)):
@@ -156,7 +151,6 @@ def test_the_status_counts_each_replica_of_a_body_until_it_is_evicted(nodes: Nod
     wait_until(lambda: bucket.admin("GET cache")["cached_bytes"] - pinned_bytes == pytest.approx(3 * 200_000, abs=2000))
 
 
-@pytest.mark.deep
 def test_invalidated_keys_are_looked_up_again_unless_the_cluster_wrote_them(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     client = bucket.clients[1]
@@ -172,7 +166,6 @@ def test_invalidated_keys_are_looked_up_again_unless_the_cluster_wrote_them(node
     assert {key: client.get(key) for key in expected} == expected
 
 
-@pytest.mark.deep
 def test_eviction_waits_for_finalization_only_if_a_late_request_could_replace_the_object(
     nodes: Nodes, moto: Moto
 ) -> None:
@@ -215,7 +208,6 @@ def test_an_error_of_the_origin_reaches_the_reader(
     assert nodes.request(f"GET /{bucket.name}/k").status == status
 
 
-@pytest.mark.deep
 def test_an_operator_resolves_conflicts_either_way(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     for choice, kept in (("keep-ours", b"ours"), ("take-theirs", b"theirs")):
@@ -228,7 +220,6 @@ def test_an_operator_resolves_conflicts_either_way(nodes: Nodes, moto: Moto) -> 
         assert bucket.origin.get(choice) == bucket.clients[1].get(choice) == kept
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [60 * KIB, 500 * KIB])
 def test_the_disk_holds_the_limit_after_several_times_as_much(
     tmp_path: Path, moto: Moto, size_bytes: int, is_small: bool
@@ -260,7 +251,6 @@ def test_the_disk_holds_the_limit_after_several_times_as_much(
         assert fits()
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("kind", ["plain", "much metadata", "large", "uploaded", "copied", *encrypting.ENCRYPTED])
 def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto, kind: str) -> None:
     """Only Last-Modified becomes the origin's. A list looks up no plain object, unless others are listed differently.
@@ -304,7 +294,6 @@ def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto,
         assert "Contents" not in bucket.origin.list_objects_v2(Prefix=".amberio/labels/") or kind == "much metadata"
 
 
-@pytest.mark.deep
 def test_dirty_data_that_fills_the_cache_is_kept_and_slows_writes_down(tmp_path: Path, moto: Moto) -> None:
     def put(number: int) -> int:
         return own.request(f"PUT /{bucket.name}/{number}", LARGE[number : number + MIB]).status

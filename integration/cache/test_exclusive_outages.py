@@ -15,7 +15,7 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 PARTS = {1: random.Random(1).randbytes(5 * MIB), 2: b"footer"}
 
@@ -49,7 +49,6 @@ def registers(bucket: Attached) -> set[str]:
     return {item["target"] for item in bucket.index()}
 
 
-@pytest.mark.deep
 def test_write_back_goes_on_in_known_ranges_after_a_restart_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     empty, warmed = (known_empty(nodes, moto, mode="write_back", ttl_s=0) for _ in range(2))
     empty.clients[0].put("data/old", b"old")
@@ -126,7 +125,6 @@ def test_lists_that_contradict_each_other_leave_no_gap_in_a_known_range(nodes: N
     wait_until(lambda: b"data/new" in nodes.request(f"GET /{bucket.name}?prefix=data/").body)
 
 
-@pytest.mark.deep
 def test_a_detach_fetches_objects_that_the_index_does_not_know(nodes: Nodes, moto: Moto) -> None:
     bucket = known_empty(nodes, moto, mode="write_through", ttl_s=3600)
     bucket.origin.put("theirs", b"theirs")
@@ -134,7 +132,6 @@ def test_a_detach_fetches_objects_that_the_index_does_not_know(nodes: Nodes, mot
     assert bucket.clients[0].get("theirs") == b"theirs"
 
 
-@pytest.mark.deep
 def test_a_slow_origin_renews_expired_entries_in_the_background(nodes: Nodes, moto: Moto) -> None:
     bucket = known_empty(nodes, moto, mode="write_through", ttl_s=0)
     bucket.origin.put("theirs")
@@ -143,7 +140,6 @@ def test_a_slow_origin_renews_expired_entries_in_the_background(nodes: Nodes, mo
     wait_until(lambda: bucket.clients[1].listed() == ["theirs"])
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["write_back", "write_through"])
 def test_large_writes_stay_warm_after_their_shipment(nodes: Nodes, moto: Moto, mode: str) -> None:
     bucket, body = known_empty(nodes, moto, mode=mode), b"".join(PARTS.values())
@@ -154,7 +150,6 @@ def test_large_writes_stay_warm_after_their_shipment(nodes: Nodes, moto: Moto, m
     assert (bucket.clients[1].get("parts"), bucket.clients[2].get("whole")) == (body, 2 * body)
 
 
-@pytest.mark.deep
 def test_evicted_registers_are_listed_the_same_in_an_outage(tmp_path: Path, moto: Moto) -> None:
     def listed() -> object:
         return [(item["Key"], item["ETag"], item["Size"]) for item in client.list_objects_v2(Prefix="0")["Contents"]]
@@ -180,7 +175,6 @@ def test_evicted_registers_are_listed_the_same_in_an_outage(tmp_path: Path, moto
         assert client.get("0 deleted") is None and refusal(client.put, "0 plain", IfNoneMatch="*")[0] == 503
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("pin", ["", "large"])
 def test_a_full_backlog_does_not_displace_the_index_or_a_pin(tmp_path: Path, moto: Moto, pin: str) -> None:
     with running(cluster(tmp_path, 1, cache={"size_bytes": 8 * MIB})) as own:

@@ -17,7 +17,7 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto, stalled
 from integration.support.presets import ADMINISTERED
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 REQUESTS_MAX = 8
 REQUESTS_OF_ORIGIN = 7
@@ -78,7 +78,6 @@ def test_reads_at_a_stalled_origin_stay_in_its_share_and_end_with_their_clients(
         assert node.request(f"GET /{bucket.name}/warm").status == 200
 
 
-@pytest.mark.deep
 def test_requests_that_wait_for_a_stalled_default_origin_stay_within_its_share(tmp_path: Path, moto: Moto) -> None:
     moto.reset()
     (origin := BucketClient(moto.client, "stalled-default")).create_bucket()
@@ -116,7 +115,6 @@ def test_requests_that_wait_for_a_stalled_default_origin_stay_within_its_share(t
         assert not any("deferred" in line for line in moto.seen)
 
 
-@pytest.mark.deep
 def test_reads_end_with_the_clients_of_http_workers(tmp_path: Path, moto: Moto) -> None:
     own = Nodes(tmp_path, 1, preset=ADMINISTERED)
     own.options = ("--workers", "2")
@@ -125,7 +123,6 @@ def test_reads_end_with_the_clients_of_http_workers(tmp_path: Path, moto: Moto) 
         until_all_have_ended(begin_cold_reads(attached(own, moto), moto, stack))
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("reason", ["quarantined", "unfinalized"])
 def test_dirty_bytes_slow_down_only_the_writers_of_their_origin(node: Nodes, moto: Moto, reason: str) -> None:
     def put(bucket: Attached, key: str, body: bytes) -> int:

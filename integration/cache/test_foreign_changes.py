@@ -12,7 +12,7 @@ from integration.support.attached import BucketClient, attached, unattached
 from integration.support.cluster import Nodes, wait_until
 from integration.support.moto_server import Moto
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 OURS, THEIRS = (random.Random(seed).randbytes(100_000) for seed in (1, 2))
 TAGS = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
@@ -41,7 +41,6 @@ REQUESTS: dict[str, tuple[str, bytes | None, dict[str, str]]] = {
 }
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [1000, len(OURS)])
 @pytest.mark.parametrize("writer", ["cluster", "origin"])
 def test_a_changed_object_that_is_not_cached_is_a_conflict(
@@ -75,7 +74,6 @@ def test_a_changed_object_that_is_not_cached_is_a_conflict(
     wait_until(lambda: "cannot be shipped" in nodes.amberio("cluster", "status").err)
 
 
-@pytest.mark.deep
 def test_cluster_metadata_copied_onto_a_foreign_object_is_not_trusted(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.clients[0].put("ours", b"ours")
@@ -90,7 +88,6 @@ def test_an_object_that_only_claims_to_be_encrypted_is_the_origins_error(nodes: 
     assert [nodes.request(f"{method} /{bucket.name}/k").status for method in ("GET", "DELETE")] == [502, 204]
 
 
-@pytest.mark.deep
 def test_ciphertext_that_is_copied_at_the_origin_is_not_decrypted_under_another_name(nodes: Nodes, moto: Moto) -> None:
     ours, theirs = (attached(nodes, moto, mode="write_through") for _ in range(2))
     ours.clients[0].put("secret", b"salaries", ServerSideEncryption="AES256")
@@ -110,7 +107,6 @@ def test_ciphertext_that_is_copied_at_the_origin_is_not_decrypted_under_another_
     assert theirs.clients[0].get("copy") == b"salaries"
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mode", "during"),
     [("write_through", ""), ("write_through", "quota"), ("write_back", "versioning"), ("write_back", "outage")],

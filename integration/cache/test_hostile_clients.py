@@ -6,11 +6,10 @@ from integration.support.attached import attached
 from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
 
-pytestmark = pytest.mark.gate
-
 ELSEWHERE = "<OutputLocation><S3><BucketName>other</BucketName></S3></OutputLocation>"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("line", "body", "headers"),
     [

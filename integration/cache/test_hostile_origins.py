@@ -35,6 +35,7 @@ def answer_with(moto: Moto, head: str, body: str) -> None:
     moto.trouble = answer
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("line", "head", "body", "status"),
     [
@@ -66,6 +67,7 @@ def test_garbage_is_neither_a_success_nor_a_500(
     assert line.startswith("GET") or reply.headers["x-amberio-outcome"] == "unknown"
 
 
+@pytest.mark.deep
 def test_a_batch_delete_with_too_many_results_fails_and_its_keys_are_looked_up_again(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.clients[0].put("k", b"body")
@@ -76,6 +78,7 @@ def test_a_batch_delete_with_too_many_results_fails_and_its_keys_are_looked_up_a
     assert bucket.clients[0].get("k") is None
 
 
+@pytest.mark.deep
 def test_an_object_with_thousands_of_tags_is_not_copied(nodes: Nodes, moto: Moto) -> None:
     bucket, local = attached(nodes, moto), unattached(nodes, moto)
     local.clients[0].create_bucket()
@@ -85,6 +88,7 @@ def test_an_object_with_thousands_of_tags_is_not_copied(nodes: Nodes, moto: Moto
     assert reply.status == 503 and b"2000 tags" in reply.body
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 @pytest.mark.parametrize("body", ["404 page not found", "<Error><Code>NoSuchBucket</Code></Error>"])
 def test_an_unrelated_404_is_not_taken_for_a_missing_key(nodes: Nodes, moto: Moto, mode: str, body: str) -> None:
@@ -113,6 +117,7 @@ def test_a_write_fails_if_the_origin_stores_other_bytes(nodes: Nodes, moto: Moto
     assert bucket.origin.get("k") == b"second"
 
 
+@pytest.mark.deep
 def test_last_modified_after_a_write_is_the_origins(nodes: Nodes, moto: Moto, monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = attached(nodes, moto)
     application = moto._application
@@ -128,6 +133,7 @@ def test_last_modified_after_a_write_is_the_origins(nodes: Nodes, moto: Moto, mo
     assert [line.split()[0] for line in moto.seen if "/k?" in line] == ["PUT", "HEAD"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_clients_do_not_see_a_test_object_that_cannot_be_deleted(nodes: Nodes, moto: Moto, mode: str) -> None:
     moto.trouble = lambda request: "conflict" if request["REQUEST_METHOD"] == "DELETE" else None
@@ -137,6 +143,7 @@ def test_clients_do_not_see_a_test_object_that_cannot_be_deleted(nodes: Nodes, m
     assert "Uploads" not in bucket.clients[0].list_multipart_uploads()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_a_key_with_a_dot_segment_never_reaches_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
     bucket = attached(nodes, moto, mode=mode)
@@ -165,6 +172,7 @@ def test_a_shared_bucket_does_not_serve_the_ciphertext_of_a_site(nodes: Nodes, m
         assert refusal(client.get, "site/k")[0] == refusal(client.get, "site/k", PartNumber=1)[0] == 409
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("name", "given"),
     [
@@ -214,6 +222,7 @@ def test_a_new_version_strips_no_storage_class_that_was_set_after_the_import(nod
     assert refusal(client.put, "k", b"ours") == (409, "ForeignObject")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("name", "field", "value"),
     [("storage class", "StorageClass", "STANDARD_IA"), ("encryption", "ServerSideEncryption", "AES256")],
@@ -230,6 +239,7 @@ def test_taking_a_foreign_object_as_a_version_does_not_strip_it(
     assert bucket.origin.head_object(Key="k")[field] == value
 
 
+@pytest.mark.deep
 def test_a_refused_restore_names_the_command_that_caches_a_foreign_object(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.origin.put("k", bytes(2 * MIB))
@@ -240,6 +250,7 @@ def test_a_refused_restore_names_the_command_that_caches_a_foreign_object(nodes:
     assert not [line for line in moto.seen if "/k?" in line]
 
 
+@pytest.mark.deep
 def test_a_label_with_an_endless_number_is_ignored(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.clients[0].put("own", b"body")
@@ -248,6 +259,7 @@ def test_a_label_with_an_endless_number_is_ignored(nodes: Nodes, moto: Moto) -> 
     assert bucket.clients[0].get("forged") == b"body"
 
 
+@pytest.mark.deep
 def test_an_object_with_as_much_metadata_as_s3_allows_is_read(nodes: Nodes, moto: Moto) -> None:
     name = attached(nodes, moto).name
     metadata = "".join(f"\r\nx-amz-meta-{number:x}: v" for number in range(500))

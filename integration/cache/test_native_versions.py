@@ -15,7 +15,7 @@ from integration.support.names import unique_name
 from integration.support.other_stores import minio
 from integration.support.presets import ADMINISTERED
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 LARGE = 2 << 20
 BODIES, RECORDS = ".amberio/bodies/", ".amberio/versions/"
 
@@ -57,7 +57,6 @@ def bodies(bucket: Attached, prefix: str) -> list[bytes]:
     return [bucket.origin.get_object(**each)["Body"].read() for each in native(bucket, prefix)]
 
 
-@pytest.mark.deep
 def test_an_older_version_is_stored_once_until_it_is_deleted(bucket: Attached) -> None:
     client, written = bucket.clients[0], {}
     for body in map(random.randbytes, (9 << 20, 999, LARGE)):

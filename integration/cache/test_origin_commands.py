@@ -25,6 +25,7 @@ def origin(nodes: Nodes, line: str, code: int = 0) -> CommandResult:
     return result
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("source", ["file:key.env", "-", "profile:cloud"])
 def test_the_origins_key_is_not_on_the_command_line(
     nodes: Nodes, moto: Moto, source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -118,6 +119,7 @@ def test_the_usage_of_a_shared_bucket_is_what_is_cached(nodes: Nodes, moto: Moto
     assert row.split()[1:] == ["-", "-", "1.0", "MiB", "cached", "-", "none"]
 
 
+@pytest.mark.deep
 def test_the_status_shows_what_was_saved_and_fails_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", bytes(1024))

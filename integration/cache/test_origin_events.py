@@ -20,7 +20,7 @@ from integration.support.moto_server import Moto
 from integration.support.other_stores import minio
 from integration.support.presets import ADMINISTERED, token
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 TOKEN = "the-token-of-the-webhook-0123456789"
 DIGEST = hashlib.sha256(TOKEN.encode()).hexdigest()
 CHANGES = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]
@@ -61,7 +61,6 @@ def assert_follows_the_origin(bucket: Attached, client: BucketClient) -> None:
     wait_until(lambda: client.get(key) is None and client.listed() == [])
 
 
-@pytest.mark.deep
 def test_a_queue_is_applied_and_emptied_despite_malformed_messages(nodes: Nodes, moto: Moto, sqs: Any) -> None:
     bucket, url = with_queue(nodes, moto, sqs)
     for _ in range(11):
@@ -80,7 +79,6 @@ def poller_of(bucket: Attached) -> str:
     return node
 
 
-@pytest.mark.deep
 def test_a_failing_queue_is_reported_but_is_no_outage(nodes: Nodes, moto: Moto, sqs: Any) -> None:
     bucket = attached(nodes, moto)
     url = f"{moto.url}/123456789012/{bucket.name}"
@@ -137,7 +135,6 @@ def test_the_webhook_refuses_malformed_and_oversized_events(nodes: Nodes, moto: 
     assert post(bucket, event("cloud", "k") + b" " * NOTIFICATION_BYTES_MAX) == 413
 
 
-@pytest.mark.deep
 def test_another_node_takes_over_a_queue_also_after_a_restart(moto: Moto, sqs: Any, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 3, preset=ADMINISTERED)) as nodes:
         bucket, url = with_queue(nodes, moto, sqs)
@@ -152,7 +149,6 @@ def test_another_node_takes_over_a_queue_also_after_a_restart(moto: Moto, sqs: A
         assert_follows_the_origin(bucket, bucket.clients[nodes.names.index(poller) - 1])
 
 
-@pytest.mark.deep
 @pytest.mark.clients
 def test_minio_reports_its_changes_to_a_node_with_workers(tmp_path_factory: pytest.TempPathFactory) -> None:
     with running(Nodes(tmp_path_factory.mktemp("node"), 1, ("--workers=1",), preset=ADMINISTERED)) as node:

@@ -40,6 +40,7 @@ def test_rules_choose_the_mode_of_each_key_and_removing_them_ships_the_rest(node
     assert bucket.origin.get("tmp/c") == b"first"
 
 
+@pytest.mark.deep
 def test_keys_that_the_origin_has_are_kept_up_to_date_in_the_mode_none(nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     for key in ("deleted", "replaced"):
@@ -120,6 +121,7 @@ def test_the_default_origin_is_listed_flushed_and_reported_like_any_other(moto: 
         assert "the section `archive`" in node.amberio("origin", "detach", "*").err
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_a_bucket_that_is_created_by_attaching_blocks_public_access(nodes: Nodes, moto: Moto, mode: str) -> None:
     block = attached(nodes, moto, mode=mode).clients[0].get_public_access_block()["PublicAccessBlockConfiguration"]

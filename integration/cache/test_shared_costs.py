@@ -35,6 +35,7 @@ def test_attaching_costs_the_same_whatever_the_origin_holds_and_leaves_nothing(n
     assert len(costs) == 1
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [1, 64 * KIB, 64 * KIB + 1, 4 * MIB, None])
 def test_a_cold_read_is_one_request_and_a_warm_one_none(nodes: Nodes, moto: Moto, size_bytes: int | None) -> None:
     bucket, body = attached(nodes, moto), None if size_bytes is None else LARGE[:size_bytes]
@@ -45,6 +46,7 @@ def test_a_cold_read_is_one_request_and_a_warm_one_none(nodes: Nodes, moto: Moto
     assert len(moto.seen) == 1
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [0, 1000, MIB + 1])
 def test_a_write_costs_a_head_and_leaves_the_object_cached(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
     bucket = attached(nodes, moto)
@@ -55,6 +57,7 @@ def test_a_write_costs_a_head_and_leaves_the_object_cached(nodes: Nodes, moto: M
     assert [line.split()[0] for line in moto.seen] == ["PUT", "HEAD", "DELETE"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("span", ["-4096", f"{len(LARGE) - 4096}-{len(LARGE) - 1}", f"{len(LARGE) - 4096}-"])
 def test_reading_the_end_of_an_object_fetches_only_those_pages(nodes: Nodes, moto: Moto, span: str) -> None:
     bucket = attached(nodes, moto)
@@ -109,6 +112,7 @@ def test_a_node_copies_an_object_of_one_block_until_that_is_replaced_or_evicted(
     assert (transfers(second), moto.sent_bytes) == (2, MIB)
 
 
+@pytest.mark.deep
 def test_sequential_range_reads_are_prefetched(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", LARGE[: 4 * MIB])
@@ -119,6 +123,7 @@ def test_sequential_range_reads_are_prefetched(nodes: Nodes, moto: Moto) -> None
     assert moto.sent_bytes == 4 * MIB
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [1, MIB])
 def test_revalidating_an_object_fetches_no_bytes(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
     bucket = attached(nodes, moto, ttl_s=0)
@@ -128,6 +133,7 @@ def test_revalidating_an_object_fetches_no_bytes(nodes: Nodes, moto: Moto, size_
     assert [line.split()[0] for line in moto.seen] == ["HEAD"] * 3
 
 
+@pytest.mark.deep
 def test_a_copy_moves_no_bytes(nodes: Nodes, moto: Moto) -> None:
     source, target = attached(nodes, moto, "in"), attached(nodes, moto, "out")
     source.origin.put("in/a b", LARGE[:MIB])
@@ -138,6 +144,7 @@ def test_a_copy_moves_no_bytes(nodes: Nodes, moto: Moto) -> None:
     assert target.origin.get("out/copy") == LARGE[:MIB]
 
 
+@pytest.mark.deep
 def test_a_large_write_reaches_the_origin_while_it_arrives(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
 

@@ -22,6 +22,7 @@ pytestmark = pytest.mark.gate
 KEYS = [f"k{number}" for number in range(4)]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("fault", "expected"),
     [
@@ -58,6 +59,7 @@ def test_the_status_follows_the_origin_without_any_client(nodes: Nodes, moto: Mo
     assert not any(report["traffic"]["trouble"] for report in bucket.admin("GET cache")["nodes"].values())
 
 
+@pytest.mark.deep
 def test_a_write_whose_response_is_lost_is_sent_once_and_has_an_unknown_outcome(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     etag = bucket.clients[0].put("k", b"old")
@@ -68,6 +70,7 @@ def test_a_write_whose_response_is_lost_is_sent_once_and_has_an_unknown_outcome(
     assert bucket.clients[1].get("k") == b"new"
 
 
+@pytest.mark.deep
 def test_an_expired_object_is_served_in_an_outage_only_if_allowed_and_is_marked(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, ttl_s=0)
     read = f"GET /{bucket.name}/k"

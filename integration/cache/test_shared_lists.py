@@ -33,6 +33,7 @@ def names(client: BucketClient, operation: str = "list_objects_v2", **query: obj
     return [*((each["Key"], each["ETag"], each["Size"], each["LastModified"]) for each in objects), *folders]
 
 
+@pytest.mark.deep
 def test_one_list_answers_every_prefix_delimiter_and_page_through_any_node(nodes: Nodes, moto: Moto) -> None:
     bucket = filled(nodes, moto)
     expected = [names(bucket.origin, **query) for query in QUERIES]
@@ -43,6 +44,7 @@ def test_one_list_answers_every_prefix_delimiter_and_page_through_any_node(nodes
     assert len(moto.seen) == 1
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_read_only", [False, True], ids=["in S3's order", "in any order"])
 def test_pages_with_folders_are_fetched_once(nodes: Nodes, moto: Moto, is_read_only: bool) -> None:
     bucket = filled(nodes, moto, is_read_only=is_read_only)
@@ -52,6 +54,7 @@ def test_pages_with_folders_are_fetched_once(nodes: Nodes, moto: Moto, is_read_o
     assert (names(bucket.clients[1], Delimiter="/"), moto.seen) == (expected, [])
 
 
+@pytest.mark.deep
 def test_own_writes_are_listed_at_once_and_foreign_ones_on_request(nodes: Nodes, moto: Moto) -> None:
     bucket = filled(nodes, moto)
     writer, reader, _ = bucket.clients
@@ -82,6 +85,7 @@ def test_a_cached_list_keeps_the_checksum_algorithms_that_the_origin_has_shown(n
     assert moto.seen == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("checksum", [{"ChecksumAlgorithm": "SHA1"}, {}], ids=["sha1", "default"])
 def test_a_list_asks_the_origin_once_for_the_checksum_algorithm_of_an_object_that_was_only_read_by_range(
     nodes: Nodes, moto: Moto, checksum: dict[str, str]
@@ -114,6 +118,7 @@ def test_a_list_reveals_changed_objects_but_renews_none(nodes: Nodes, moto: Moto
     assert (bucket.clients[1].get("a0"), bucket.clients[2].get("a")) == (None, b"changed")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("query", [{}, {"KeyMarker": "a"}, {"MaxKeys": 1}, {"Delimiter": "-"}], ids=str)
 def test_a_list_of_versions_reveals_a_deletion_and_keeps_the_other_entries(
     nodes: Nodes, moto: Moto, query: dict[str, object]
@@ -128,6 +133,7 @@ def test_a_list_of_versions_reveals_a_deletion_and_keeps_the_other_entries(
     assert reader.listed() == [key for key in KEYS if key != "a0"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("settings", "status"), [({}, "hit"), ({"ttl_s": 0, "serves_stale": True}, "stale")])
 def test_nothing_that_leaves_an_object_unchanged_stops_it_from_being_served_in_an_outage(
     nodes: Nodes, moto: Moto, settings: dict[str, object], status: str
@@ -165,6 +171,7 @@ def test_invalidating_a_prefix_forgets_its_absences_and_no_others(nodes: Nodes, 
     assert [bucket.clients[1].listed(Prefix=prefix) for prefix in ("a/", "b/", "c/")] == [[], ["b/1"], []]
 
 
+@pytest.mark.deep
 def test_a_new_folder_leaves_no_gap_in_a_pinned_listing(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.pin("c/")
@@ -175,7 +182,7 @@ def test_a_new_folder_leaves_no_gap_in_a_pinned_listing(nodes: Nodes, moto: Moto
     assert bucket.clients[0].listed(Prefix="c/") == ["c/new/1"]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_change_whose_head_fails_is_acknowledged_only_if_its_key_can_be_listed(nodes: Nodes, moto: Moto) -> None:
     client = attached(nodes, moto).clients[0]
     client.put("old", b"old")
@@ -193,7 +200,7 @@ def test_a_change_whose_head_fails_is_acknowledged_only_if_its_key_can_be_listed
     assert (found["Body"].read(), found["ContentType"], found["Metadata"]) == (b"new", "a/b", {"by": "us"})
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_read_and_a_list_wait_for_the_head_that_follows_a_put(nodes: Nodes, moto: Moto) -> None:
     first, second, third = (bucket := attached(nodes, moto)).clients
     first.listed()

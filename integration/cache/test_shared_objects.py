@@ -31,6 +31,7 @@ def properties(client: BucketClient, key: str) -> dict[str, Any]:
     return {name: head[name] for name in (*PROPERTIES, "ETag", "ContentLength")} | {"tags": tags}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("key", ["plain", "a b/ü+%2F&=?#", "folder/", "a//b"])
 def test_an_object_is_the_same_at_the_origin_in_the_cache_and_after_eviction(
     nodes: Nodes, moto: Moto, key: str
@@ -94,6 +95,7 @@ def test_no_read_is_older_than_what_a_list_or_a_failed_condition_has_shown(nodes
     assert first.get("k", IfMatch=bucket.origin.put("k", b"known")) == b"known"
 
 
+@pytest.mark.deep
 def test_a_response_never_mixes_two_versions(nodes: Nodes, moto: Moto) -> None:
     bucket, other = attached(nodes, moto), BODY[::-1]
     for key in ("start cached", "end cached"):
@@ -106,6 +108,7 @@ def test_a_response_never_mixes_two_versions(nodes: Nodes, moto: Moto) -> None:
     assert bucket.clients[1].get("start cached") == other
 
 
+@pytest.mark.deep
 def test_ranges_and_conditions_of_reads_are_those_of_the_origin(nodes: Nodes, moto: Moto) -> None:
     bucket, rng = attached(nodes, moto), random.Random(3)
     etag, client = bucket.origin.put("k", BODY), bucket.clients[0]
@@ -120,6 +123,7 @@ def test_ranges_and_conditions_of_reads_are_those_of_the_origin(nodes: Nodes, mo
     assert refusal(client.get, "k", IfMatch='"other"')[0] == 412
 
 
+@pytest.mark.deep
 def test_lists_show_the_keys_below_the_prefix_and_no_others(nodes: Nodes, moto: Moto) -> None:
     bucket, keys = attached(nodes, moto, "p"), ["a", "b c/d", "b c/e", "p/f+"]
     for key in ("o", "p/", "pp", *(f"p/{key}" for key in keys)):
@@ -143,6 +147,7 @@ def test_no_read_returns_an_older_version_than_one_that_was_read_by_its_id(nodes
     assert bucket.clients[1].get("k") is None
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [10, 512 * KIB, MIB + 1])
 @pytest.mark.parametrize("is_intact", [True, False])
 def test_the_origin_stores_a_body_only_if_its_trailing_checksum_holds(
@@ -183,6 +188,7 @@ def test_our_policies_apply_to_hits_and_cannot_be_evaded_at_the_origin(nodes: No
     assert bob.get("public/tagged") and moto.seen == []
 
 
+@pytest.mark.deep
 def test_select_reads_through_the_cache(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("t.csv", b"1,a\n2,b\n")

@@ -14,6 +14,7 @@ from integration.support.presets import ADMINISTERED
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_only_operators_attach_and_nothing_shows_the_secret(nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     nodes.client().create_bucket(Bucket=bucket.name)
@@ -51,6 +52,7 @@ def test_a_wrong_origin_is_explained_and_leaves_no_bucket(
     assert nodes.request(f"HEAD /{bucket.name}").status == 404
 
 
+@pytest.mark.deep
 def test_a_condition_that_the_origin_would_ignore_is_refused(nodes: Nodes, moto: Moto) -> None:
     def ignore_conditions(request: dict[str, Any]) -> None:
         request.pop("HTTP_IF_NONE_MATCH", None)
@@ -105,6 +107,7 @@ def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_evicti
     assert bucket.clients[1].get("w/01 +") and len(moto.seen) == 1
 
 
+@pytest.mark.deep
 def test_a_pinned_object_has_its_checksum_without_the_origin(nodes: Nodes, moto: Moto) -> None:
     bucket, sizes = attached(nodes, moto), {"small": 1, "large": 5 * MIB, "partly read": MIB}
     for key, size_bytes in sizes.items():
@@ -129,6 +132,7 @@ def test_the_file_shrinks_to_a_lower_limit_without_further_traffic(moto: Moto, t
         wait_until(lambda: cache_bytes(node) <= 25 * MIB)
 
 
+@pytest.mark.deep
 def test_access_logs_are_not_sent_where_they_cannot_be_stored(nodes: Nodes, moto: Moto) -> None:
     client = attached(nodes, moto).clients[0]
     logging = {"LoggingEnabled": {"TargetBucket": client.bucket, "TargetPrefix": "logs/"}}

@@ -16,7 +16,7 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto
 from integration.support.presets import ADMINISTERED
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 BODY = random.Random(1).randbytes(9 * MIB)
 """A body that is large enough for two parts."""
@@ -57,7 +57,6 @@ def upload_parts(bucket: Attached, *parts: tuple[int, bytes]) -> dict[str, Any]:
     return upload | {"MultipartUpload": {"Parts": [{"PartNumber": at, "ETag": etags[at]} for at in sorted(etags)]}}
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("wrong", [{"IfMatch": '"other"'}, {"ChecksumCRC32": "AAAAAA=="}])
 def test_a_refused_put_leaves_nothing_at_the_origin(nodes: Nodes, moto: Moto, wrong: dict[str, str]) -> None:
     bucket = attached(nodes, moto, mode="write_through")
@@ -65,7 +64,6 @@ def test_a_refused_put_leaves_nothing_at_the_origin(nodes: Nodes, moto: Moto, wr
     assert bucket.origin.listed() == [] and not has_uploads(bucket)
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["write_through", "write_back"])
 def test_an_upload_has_the_clients_parts_and_etag_at_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
     bucket = attached(nodes, moto, mode=mode)
@@ -77,7 +75,6 @@ def test_an_upload_has_the_clients_parts_and_etag_at_the_origin(nodes: Nodes, mo
     assert mode == "write_back" or moto.received_bytes < len(BODY) + XML_BYTES
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("mode", encrypting.ENCRYPTED)
 @pytest.mark.parametrize("sizes_mib", [(9,), (14,), (5, 1), (5, 5)], ids=str)
 def test_an_encrypted_upload_is_sent_once_and_its_object_is_enough_to_read_it(
@@ -108,7 +105,6 @@ def test_an_encrypted_upload_is_sent_once_and_its_object_is_enough_to_read_it(
     assert encrypting.read(s3, at, mode, IfMatch=etag) == body
 
 
-@pytest.mark.deep
 def test_after_a_crash_shipments_resume_however_slow_and_leave_no_upload_behind(tmp_path: Path, moto: Moto) -> None:
     def is_interrupted(key: str) -> bool:
         """Return whether a second shipment of a key has begun, as shown by a probe after the first PUT."""
@@ -162,7 +158,6 @@ def test_renaming_an_uncached_object_keeps_its_bytes_and_metadata(
     assert bucket.origin.head_object(Key="c")["Metadata"]["note"] == "kept"
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("between", ["delete_object", "put_object"])
 def test_a_copy_keeps_its_body_while_a_late_request_could_destroy_it(nodes: Nodes, moto: Moto, between: str) -> None:
     bucket = with_source(nodes, moto, "imported", "write_through", BODY)
@@ -173,7 +168,6 @@ def test_a_copy_keeps_its_body_while_a_late_request_could_destroy_it(nodes: Node
     assert bucket.clients[2].get("b") == BODY
 
 
-@pytest.mark.deep
 def test_an_upload_that_the_origin_loses_is_sent_again(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     faults: list[Fault] = ["no-upload"]

@@ -9,7 +9,7 @@ from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
 from tracegen.amberio.cluster.origin.records import OriginVersion, versions_in
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
@@ -45,7 +45,6 @@ def test_no_delete_marker_is_made_that_could_never_be_shipped(nodes: Nodes, moto
     assert "DeleteMarkers" not in client.list_object_versions()
 
 
-@pytest.mark.deep
 def test_each_change_of_a_version_is_at_the_origin_when_it_is_acknowledged(nodes: Nodes, moto: Moto) -> None:
     bucket, large = versioned(nodes, moto, "write_through"), random.randbytes(100_000)
     client = bucket.clients[0]
@@ -63,7 +62,6 @@ def test_each_change_of_a_version_is_at_the_origin_when_it_is_acknowledged(nodes
     assert bucket.origin.get("k") == large
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("size_mib", [2, 9])  # the second is shipped in parts
 def test_a_large_version_is_kept_beside_its_object(nodes: Nodes, moto: Moto, size_mib: int) -> None:
     bucket, body = versioned(nodes, moto, "write_through"), random.randbytes(size_mib << 20)
@@ -73,7 +71,6 @@ def test_a_large_version_is_kept_beside_its_object(nodes: Nodes, moto: Moto, siz
     assert [each.body for each in at_origin(bucket)] == [bucket.origin.get("k")] == [body]
 
 
-@pytest.mark.deep
 def test_old_and_current_versions_are_evicted_read_from_the_origin_and_restored(nodes: Nodes, moto: Moto) -> None:
     bucket = versioned(nodes, moto, "write_back")
     client = bucket.clients[0]

@@ -17,7 +17,7 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 PAGE_BYTES = 16 * KIB
 BLOCK_BYTES = 16 * PAGE_BYTES
 SETTINGS: dict[str, Any] = {
@@ -82,7 +82,6 @@ def test_an_upload_is_cached_as_the_parts_that_its_completion_names(nodes: Nodes
     wait_until(lambda: used_bytes(bucket) - before < 1.3 * len(whole))
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("part_bytes", [8 * MIB, 8_000_000])
 def test_an_upload_is_written_to_the_cache_once_and_not_read_back(moto: Moto, tmp_path: Path, part_bytes: int) -> None:
     def moved_bytes() -> tuple[int, int]:
@@ -107,7 +106,6 @@ def test_only_a_part_that_was_replaced_past_the_cache_is_fetched(nodes: Nodes, m
     assert fetched_bytes(bucket, moto, BODY + theirs + BODY) <= len(theirs) + 2 * PAGE_BYTES
 
 
-@pytest.mark.deep
 def test_an_origin_that_ignores_the_etags_of_parts_causes_no_wrong_bytes(nodes: Nodes, moto: Moto) -> None:
     upload = Upload(bucket := attached(nodes, moto))
     old, new = (upload.send(1, body).strip('"') for body in (BODY[::-1], BODY))
@@ -146,7 +144,6 @@ def test_refused_and_abandoned_writes_give_their_space_back(nodes: Nodes, moto: 
     assert bucket.clients[1].get("k") == b"old"
 
 
-@pytest.mark.deep
 def test_uploads_beyond_the_limit_spare_hot_data_and_leave_their_end(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": 16 * MIB}})) as node:
         bucket, huge = attached(node, moto), drawn(40 * MIB + 5)
@@ -161,7 +158,6 @@ def test_uploads_beyond_the_limit_spare_hot_data_and_leave_their_end(moto: Moto,
         assert used_bytes(bucket) <= 16 * MIB and client.get("huge") == huge
 
 
-@pytest.mark.deep
 def test_blocks_on_a_fallback_node_are_found_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     bucket, body = attached(nodes, moto), 5 * BODY
     bucket.origin.put("read", body)
@@ -175,7 +171,6 @@ def test_blocks_on_a_fallback_node_are_found_in_an_outage(nodes: Nodes, moto: Mo
     assert all(client.get(key) == body for client in bucket.clients for key in ("read", "written"))
 
 
-@pytest.mark.deep
 def test_a_paused_node_does_not_fail_a_write(nodes: Nodes, moto: Moto) -> None:
     upload = Upload(bucket := attached(nodes, moto))
     os.kill(nodes.pid("n3"), signal.SIGSTOP)

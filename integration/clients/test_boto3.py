@@ -37,6 +37,7 @@ pytestmark = pytest.mark.clients
 PARTS = TransferConfig(multipart_threshold=8 * MIB, multipart_chunksize=8 * MIB)
 
 
+@pytest.mark.deep
 def test_the_transfer_manager_uploads_and_downloads_a_directory_tree(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
@@ -77,6 +78,7 @@ def test_a_large_object_is_uploaded_in_parts_and_downloaded_with_its_checksum(
     assert head["ChecksumCRC64NVME"] == base64.b64encode(whole).decode() and head["ChecksumType"] == "FULL_OBJECT"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("algorithm", ["CRC32", "CRC32C", "SHA1", "SHA256"])
 def test_parts_are_checked_by_every_algorithm_of_the_transfer_manager(
     place: ClusterUnderTest, bucket: str, tmp_path: Path, algorithm: str
@@ -91,6 +93,7 @@ def test_parts_are_checked_by_every_algorithm_of_the_transfer_manager(
     assert head[f"Checksum{algorithm}"].endswith("-2") == (head["ChecksumType"] == "COMPOSITE")
 
 
+@pytest.mark.deep
 def test_random_range_reads_return_the_right_bytes(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     large_file(tmp_path / "up", SIZES.large_bytes)
     place.client().upload_file(str(tmp_path / "up"), bucket, "large", Config=PARTS)
@@ -108,6 +111,7 @@ def test_random_range_reads_return_the_right_bytes(place: ClusterUnderTest, buck
             assert got["Body"].read() == file.read(length)
 
 
+@pytest.mark.deep
 def test_exactly_one_concurrent_create_wins_across_all_nodes(place: ClusterUnderTest, bucket: str) -> None:
     """If a node is killed, that happens during one of the races, and it is the preferred replica of that race's key."""
     keys = [f"race {number}" for number in range(SIZES.races)]

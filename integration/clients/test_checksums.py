@@ -42,6 +42,7 @@ def way(request: pytest.FixtureRequest, nodes: TlsNodes) -> tuple[Any, dict[str,
     return nodes.by_tls(nodes.files["certificate_file"]), AT | CUSTOMER
 
 
+@pytest.mark.deep
 def test_puts_and_copies_support_every_checksum_algorithm(way: tuple[Any, dict[str, Any]]) -> None:
     s3, at = way
     for algorithm in DIGESTS:
@@ -58,6 +59,7 @@ def test_puts_and_copies_support_every_checksum_algorithm(way: tuple[Any, dict[s
             s3.put_object(**at, Body=b"other", **{name: value})
 
 
+@pytest.mark.deep
 def test_uploaded_and_copied_parts_support_every_checksum_algorithm_and_type(way: tuple[Any, dict[str, Any]]) -> None:
     (s3, at), first = way, content(5 * 1024 * 1024)
     for algorithm, kind in KINDS:

@@ -32,14 +32,13 @@ from integration.support.clients import (
 )
 from tracegen.backends.spawning import free_ports
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 
 def rclone(url: str, *words: str, cwd: Path) -> str:
     return run(tool("rclone"), *words, env=rclone_environment(url), cwd=cwd)
 
 
-@pytest.mark.deep
 def test_a_tree_is_synchronised_up_and_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
@@ -54,7 +53,6 @@ def test_a_tree_is_synchronised_up_and_down(place: ClusterUnderTest, bucket: str
         rclone(place.urls[-1], "check", "--download", "up", there, cwd=tmp_path)
 
 
-@pytest.mark.deep
 @on_one_node
 def test_a_second_sync_does_only_what_has_changed(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", 60)
@@ -88,7 +86,6 @@ def test_a_large_object_is_uploaded_in_parts_and_downloaded(
     assert md5_of(tmp_path / "down") == md5
 
 
-@pytest.mark.deep
 def test_random_reads_through_the_file_system_layer_return_the_right_bytes(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
@@ -113,7 +110,6 @@ def test_random_reads_through_the_file_system_layer_return_the_right_bytes(
         connection.close()
 
 
-@pytest.mark.deep
 @on_one_node
 def test_an_object_is_copied_renamed_and_read_by_range_and_presigned_url(
     place: ClusterUnderTest, bucket: str, tmp_path: Path

@@ -244,7 +244,7 @@ class Reconfigured(Nodes):
         return bool(self.health(node))
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_node_that_differs_does_not_serve_until_all_have_changed(tmp_path: Path) -> None:
     """With one replica, a node needs no link to serve its own slots."""
     with running(nodes := Reconfigured(tmp_path, 2, replication={"factor": 1})):

@@ -8,7 +8,7 @@ import pytest
 
 from integration.support.cluster import HEALTH, WAIT_S, Nodes, wait_until
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 
 def start_waiting(nodes: Nodes) -> None:
@@ -23,7 +23,6 @@ def start_waiting(nodes: Nodes) -> None:
     wait_until(is_waiting)
 
 
-@pytest.mark.deep
 def test_a_request_that_arrives_while_the_bootstrap_ends_gets_a_response(tmp_path: Path) -> None:
     with closing(Nodes(tmp_path, 2)) as nodes:
         start_waiting(nodes)

@@ -22,7 +22,7 @@ from integration.support.cluster import Nodes, blob, read_files, running, wait_u
 from integration.support.presets import Preset
 from tracegen.amberio import MANIFEST_NAME
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 MIB = 1024**2
 RS = {"rs": {"k": 4, "m": 2}}
@@ -49,7 +49,6 @@ def six(tmp_path: Path) -> Iterator[Coded]:
         yield nodes
 
 
-@pytest.mark.deep
 def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(six: Coded) -> None:
     body = random.randbytes(12 * MIB)
     assert six.put("n1", "one", body).status == 201
@@ -92,7 +91,6 @@ def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(
     assert (verdict.status, verdict.replay.spec) == ("accepted", "register and striping"), verdict
 
 
-@pytest.mark.deep
 def test_a_node_is_removed_only_once_its_shards_are_elsewhere(six: Coded) -> None:
     bodies = {f"kept/{number}": random.randbytes(100_000) for number in range(8)}
     assert {six.put("n1", path, body).status for path, body in bodies.items()} == {201}
@@ -107,7 +105,6 @@ def test_a_node_is_removed_only_once_its_shards_are_elsewhere(six: Coded) -> Non
     assert {path: six.get("n7", path).body for path in bodies} == bodies
 
 
-@pytest.mark.deep
 def test_a_cluster_is_not_healthy_until_the_shards_of_a_new_disk_are_rebuilt(tmp_path: Path) -> None:
     bodies = {"rs": {"k": 2, "m": 1}, "repair_bytes_per_s": 500_000}
     with running(Coded(tmp_path, 3, replication={"total_slots": 1}, more={"bodies": bodies})) as nodes:
@@ -141,7 +138,6 @@ def test_heal_rebuilds_shards_that_are_missing(tmp_path: Path) -> None:
         assert len(nodes.files("shards", "n2")) == 4
 
 
-@pytest.mark.deep
 def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Path) -> None:
     def restart_with(bodies: object) -> None:
         nodes.more = {"bodies": bodies}
@@ -172,7 +168,6 @@ def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Pat
         assert seen("n2") == before
 
 
-@pytest.mark.deep
 def test_a_version_whose_body_is_lost_keeps_no_other_from_being_converted(tmp_path: Path) -> None:
     with running(Coded(tmp_path, 3, replication={"total_slots": 1}, healing=SOON)) as nodes:
         bodies = [random.randbytes(100_000) for _ in range(3)]
@@ -189,7 +184,6 @@ def test_a_version_whose_body_is_lost_keeps_no_other_from_being_converted(tmp_pa
         assert [nodes.ask("n2", "GET", f"{blob('kept/a')}?version={at}").body for at in (1, 3)] == bodies[::2]
 
 
-@pytest.mark.deep
 def test_a_coded_body_is_shipped_and_comes_back_when_all_its_shards_are_gone(tmp_path: Path) -> None:
     (tmp_path / "archive").mkdir()
     archive = {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}

@@ -42,6 +42,7 @@ def healthy_nodes(port: int) -> int:
         return 0
 
 
+@pytest.mark.deep
 def test_the_example_configuration_is_initialised_and_served(tmp_path: Path) -> None:
     (port,) = free_ports(1)
     (tmp_path / "config.yaml").write_text((ROOT / "config.example.yaml").read_text().replace(":8080", f":{port}"))

@@ -7,7 +7,7 @@ import pytest
 from impl.base.model import RECENT_WRITES_MAX
 from integration.support.cluster import Nodes, running
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 PATHS = tuple(f"p{number}" for number in range(8))
 

@@ -42,6 +42,7 @@ def race(nodes: Nodes, path: str, **headers: str) -> list[Reply]:
     return replies
 
 
+@pytest.mark.deep
 def test_exactly_one_concurrent_create_wins_across_all_nodes(nodes: Nodes) -> None:
     for number in range(20):
         replies = race(nodes, f"raced/{number}", If_None_Match="*")
@@ -49,6 +50,7 @@ def test_exactly_one_concurrent_create_wins_across_all_nodes(nodes: Nodes) -> No
         assert nodes.get("n1", f"raced/{number}").headers["x-amberio-generation"] == "1"
 
 
+@pytest.mark.deep
 def test_exactly_one_concurrent_overwrite_of_the_same_etag_wins(nodes: Nodes) -> None:
     for number in range(20):
         etag = nodes.put("n1", f"replaced/{number}", b"first").headers["etag"]
@@ -70,6 +72,7 @@ def test_a_retry_with_its_write_id_returns_the_first_outcome_even_after_later_wr
 SIZES = (0, 1, 4096, 65_536, 65_537, 8 * 1024 * 1024, 8 * 1024 * 1024 + 1)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", SIZES)
 def test_a_body_of_any_size_is_read_back_unchanged(nodes: Nodes, size_bytes: int) -> None:
     body = (bytes(range(251)) * (size_bytes // 251 + 1))[:size_bytes]
@@ -82,6 +85,7 @@ def test_a_body_of_any_size_is_read_back_unchanged(nodes: Nodes, size_bytes: int
     assert (head.status, head.headers["content-length"], head.body) == (200, str(size_bytes), b"")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("range_header", "start", "end"),
     [

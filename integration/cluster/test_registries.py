@@ -136,6 +136,7 @@ def absent(request: pytest.FixtureRequest) -> Iterator[RegistrySettings]:
         yield RegistrySettings(request.param, timeout_s=0.3, redis=redis, etcd=etcd)
 
 
+@pytest.mark.deep
 def test_a_node_that_has_a_copy_starts_without_the_registry_and_says_so(place: Place, absent: RegistrySettings) -> None:
     first = place.agree("copied", 1, WANTED)
     disk = place.directory / ("copied" if place.settings.backend == "embedded" else "copied-1")
@@ -187,6 +188,7 @@ def test_a_redis_registry_supports_tls_and_a_password(tmp_path: Path) -> None:
             _create(RegistrySettings("redis", redis=msgspec.structs.replace(right, ca_file=None)))
 
 
+@pytest.mark.deep
 def test_an_etcd_registry_supports_a_password(tmp_path: Path) -> None:
     with etcd_server(tmp_path) as settings:
         lock_etcd(settings.endpoints[0])
@@ -200,6 +202,7 @@ def test_an_etcd_registry_supports_a_password(tmp_path: Path) -> None:
             assert "let-me-in" not in str(error.value)
 
 
+@pytest.mark.deep
 def test_the_next_endpoint_of_etcd_is_asked_when_one_is_down(etcd: EtcdSettings, absent: RegistrySettings) -> None:
     both = EtcdSettings((*absent.etcd.endpoints, *etcd.endpoints))
     namespace = f"endpoints-{absent.backend}"

@@ -194,6 +194,7 @@ def test_under_load_no_kill_loses_a_write_or_lets_a_read_go_back(nodes: Nodes) -
         assert int(nodes.get("n2", path).body) in (value, value + 1)
 
 
+@pytest.mark.deep
 def test_a_hung_node_is_bypassed_and_serves_again_when_it_resumes(nodes: Nodes) -> None:
     os.kill(nodes.pid("n3"), signal.SIGSTOP)
     try:
@@ -210,6 +211,7 @@ def test_a_hung_node_is_bypassed_and_serves_again_when_it_resumes(nodes: Nodes) 
     assert_all_there(nodes, meanwhile, "n3")
 
 
+@pytest.mark.deep
 def test_every_start_is_a_new_incarnation_with_a_trace_of_its_own(nodes: Nodes) -> None:
     before = nodes.ask("n2", "GET", "/_/api/v1/healthz").json["incarnation"]
     nodes.kill("n2")
@@ -224,6 +226,7 @@ def test_every_start_is_a_new_incarnation_with_a_trace_of_its_own(nodes: Nodes) 
     wait_until(lambda: all(seen_from(nodes, name)["n2"] == ("healthy", before + 2) for name in ("n1", "n3")))
 
 
+@pytest.mark.deep
 def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: Nodes) -> None:
     nodes.put("n1", "download", LARGE)
     idle = http.client.HTTPConnection("127.0.0.1", nodes.ports["n1"], timeout=WAIT_S)
@@ -259,6 +262,7 @@ def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: No
     idle.close()
 
 
+@pytest.mark.deep
 def test_the_traces_of_all_incarnations_are_complete_valid_and_without_dangling_causes(nodes: Nodes) -> None:
     for name in NAMES:
         nodes.stop(name)  # Otherwise an event could name a cause that was appended after its file was read.

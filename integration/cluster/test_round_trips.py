@@ -98,6 +98,7 @@ REPEATS = 20
 OBJECT = {"Bucket": "trips", "Key": "key"}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("operation", "arguments", "frame"),
     [

@@ -106,7 +106,7 @@ def test_after_an_error_in_the_configuration_the_rest_is_unchecked(tmp_path: Pat
     assert report.has("configuration", "error", "factor is 3", "use 1") and report.has("configuration", "unchecked")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_new_cluster_secret_is_an_error_if_it_drops_a_master_key_in_use(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED)) as nodes:
         nodes.request("PUT /bucket")
@@ -172,7 +172,7 @@ def test_missing_emptied_and_unusable_new_disks_are_errors(tmp_path: Path) -> No
     assert report.has("disks", "error", "d/new", "Not a directory")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_node_is_in_its_cluster_after_a_disk_is_added_to_the_configuration(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 2, disk_names=("a",))) as nodes:
         nodes.disk_names = ("a", "b")
@@ -286,6 +286,7 @@ def test_a_peer_certificate_from_another_authority_is_an_error(tmp_path: Path) -
     assert report.has("certificates", "error", "nodes would refuse it")
 
 
+@pytest.mark.deep
 def test_a_renewed_certificate_counts_once_it_is_reloaded(tmp_path: Path) -> None:
     issuer = authority(tmp_path, "ca")
     with running(with_tls(tmp_path, signed(tmp_path, "node", issuer, ["127.0.0.1"], timedelta(days=1)))) as nodes:

@@ -38,6 +38,7 @@ def test_a_node_serves_s3_without_any_component(tmp_path: Path, without_componen
         assert ", ".join(FOLDERS) in nodes.log("n1")
 
 
+@pytest.mark.deep
 def test_a_missing_component_cannot_be_configured(tmp_path: Path, without_components: dict[str, str]) -> None:
     nodes = Nodes(tmp_path, 1, preset=presets.GRPC, listeners=("nbd",), environment=without_components)
     with closing(nodes):

@@ -150,6 +150,7 @@ def test_a_name_that_would_leave_the_directory_is_refused(driver: Driver, run: P
     assert "use letters, digits" in driver.finish(run, "../a", 1)
 
 
+@pytest.mark.deep
 def test_tlc_accepts_a_relay_across_nodes_kills_and_torn_lines(driver: Driver, run: Path) -> None:
     driver.kill(run, "b", after=20)
     driver.finish(run, "a", ENDLESS, free_bytes=400)  # about the middle of its third line
@@ -161,6 +162,7 @@ def test_tlc_accepts_a_relay_across_nodes_kills_and_torn_lines(driver: Driver, r
     assert any("a.1.ndjson" in note and "truncated" in note for note in verdict.notes)
 
 
+@pytest.mark.deep
 def test_the_checker_reads_a_file_that_is_torn_at_any_byte_after_its_first_line(run: Path) -> None:
     with Trace(run / "traces", "a") as trace:
         trace.emit("Tick", "shell.1.2", lane="0", count=1, sample=SAMPLE)

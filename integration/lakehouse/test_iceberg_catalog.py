@@ -48,6 +48,7 @@ def value(nodes: Nodes, table: str) -> str | None:
     return found["metadata"]["properties"].get("value")
 
 
+@pytest.mark.deep
 def test_table_access_follows_the_rights_to_the_objects_below_its_name(nodes: Nodes) -> None:
     assert create(nodes, "mine").status == 200
     mine = {"namespace": ["db"], "name": "mine"}

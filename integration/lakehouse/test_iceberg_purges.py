@@ -20,6 +20,7 @@ def files_in(lake: Lake, directory: str) -> set[str]:
     return {each for each in live if each.startswith(f"{directory}/")}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("deletion", [PURGE, ORPHANS], ids=["purge", "orphans"])
 def test_files_that_other_tables_have_added_are_spared(deletion: tuple[str, Any]) -> None:
     @with_lake

@@ -101,6 +101,7 @@ def session_in(loaded: Any) -> tuple[str, str]:
     return config["s3.access-key-id"], config["s3.session-token"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("name", CHANGES)
 def test_credentials_and_signatures_allow_only_what_their_caller_still_may_do(name: str) -> None:
     change, left = CHANGES[name]

@@ -117,7 +117,8 @@ async def trim_all(log: OrderedLog) -> None:
     await log.trim((await log.release(2**60)).lwm)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (1, 2))])
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", [0, 1, 2])
 def test_clients_of_etcd_answer_any_calls_as_the_file_log_does(etcd: EtcdSettings, tmp_path: Path, seed: int) -> None:
     rng, model = random.Random(seed), FileLog(RealFiles(tmp_path), RealClock())
 
@@ -164,6 +165,7 @@ def test_competing_writers_get_dense_numbers_and_one_wins_each_conflict(etcd: Et
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 def test_an_append_may_exceed_etcds_limits_on_bytes_and_operations(etcd: EtcdSettings) -> None:
     proposals = [*blind(0, 5 * MIB), *(AppendRequest(token, token, 0, b"x") for token in range(1, 1000))]
 
@@ -177,6 +179,7 @@ def test_an_append_may_exceed_etcds_limits_on_bytes_and_operations(etcd: EtcdSet
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("arrives", ["before the retry", "after the retry"])
 @pytest.mark.parametrize("has_rival", [False, True], ids=["alone", "with a rival"])
 def test_an_append_without_a_response_is_in_the_log_once(etcd: EtcdSettings, arrives: str, has_rival: bool) -> None:
@@ -235,6 +238,7 @@ def test_a_body_that_is_swept_before_its_append_is_uploaded_again(etcd: EtcdSett
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 def test_requests_and_watches_fail_over_from_a_silent_etcd_member(etcd: EtcdSettings) -> None:
     async def scenario() -> None:
         async with (
@@ -253,6 +257,7 @@ def test_requests_and_watches_fail_over_from_a_silent_etcd_member(etcd: EtcdSett
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("loss", ["emptied", "rolled back", "rolled back and written again"])
 def test_a_client_refuses_an_etcd_that_has_lost_what_it_acknowledged(tmp_path: Path, loss: str) -> None:
     ports = free_ports(2)

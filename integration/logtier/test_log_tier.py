@@ -31,6 +31,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Logged]:
         yield started
 
 
+@pytest.mark.deep
 def test_a_logged_bucket_is_an_ordinary_one_beside_the_others(node: Logged) -> None:
     s3 = node.client()
     first = s3.put_object(Bucket="logged", Key="a/small", Body=b"one", IfNoneMatch="*")

@@ -67,6 +67,7 @@ def blind(*tokens: int) -> list[AppendRequest]:
     return [AppendRequest(token, 0, BLIND, b"payload %d" % token) for token in tokens]
 
 
+@pytest.mark.deep
 @every_backend
 def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_token(
     backend: str, tmp_path: Path
@@ -100,6 +101,7 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
     play(backend, tmp_path, write, read, go_on)
 
 
+@pytest.mark.deep
 @every_backend
 def test_an_append_conflicts_unless_its_writer_has_read_the_last_entry_of_its_stripe(
     backend: str, tmp_path: Path

@@ -49,6 +49,7 @@ def outdated_reads(disk: SimDisk, rng: random.Random) -> Iterator[str]:
     store.abandon()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("log_pages", [10, 1000])
 def test_a_replaced_entry_never_returns(log_pages: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cache_file, "LOG_BYTES", log_pages * cache_file.FILE_PAGE_BYTES)

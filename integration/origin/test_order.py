@@ -172,6 +172,7 @@ async def lock_and_unlock(app: Application) -> None:
         await app.delete("lock")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("shape", [ONE, FIVE], ids=["one", "five"])
 @pytest.mark.parametrize("work", [prune, overwrite_in_turn, rename_twice, commit, rotate, lock_and_unlock])
 def test_the_origin_changes_in_order(tmp_path: Path, shape: ClusterShape, work: Any) -> None:
@@ -227,6 +228,7 @@ def test_random_changes_stay_in_order_with_wrong_clocks_and_restarts(tmp_path: P
     assert simulated(script, tmp_path, replace(FIVE, code="rs 2+1") if seed == 5 else FIVE, USUAL) == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("does_crash", [False, True], ids=["no response", "crash"])
 def test_a_late_deletion_does_not_remove_a_file_that_was_renamed_back(tmp_path: Path, does_crash: bool) -> None:
     async def script(site: IncidentSite) -> list[list[str]]:
@@ -252,6 +254,7 @@ def test_a_late_deletion_does_not_remove_a_file_that_was_renamed_back(tmp_path: 
     assert [] not in simulated(script, tmp_path, ONE, USUAL)
 
 
+@pytest.mark.deep
 def test_a_plain_put_of_a_new_key_waits_for_nothing(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> tuple[set[str], Any]:
         app = await started(site, "a")
@@ -369,6 +372,7 @@ def test_a_named_version_does_not_take_a_later_deletion_of_the_null_version_alon
     assert simulated(script, tmp_path, THREE, USUAL)
 
 
+@pytest.mark.deep
 def test_the_lag_is_that_of_the_oldest_unshipped_write(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> Any:
         app = await started(site, "a")
@@ -456,6 +460,7 @@ def test_a_drain_fails_if_an_object_was_quarantined_and_deleted_between_its_poll
     simulated(script, tmp_path, ONE, USUAL)
 
 
+@pytest.mark.deep
 def test_a_write_through_deletion_waits_for_earlier_write_back(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> set[str]:
         app = await started(site, "through/old", rules=[{"prefix": "through/", "mode": "write_through"}])
@@ -466,6 +471,7 @@ def test_a_write_through_deletion_waits_for_earlier_write_back(tmp_path: Path) -
     assert simulated(script, tmp_path, THREE, USUAL) == {"back/new"}
 
 
+@pytest.mark.deep
 def test_nothing_waits_for_an_object_in_the_mode_none(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> set[str]:
         app = await started(site, "a", rules=[{"prefix": "local/", "mode": "none"}])
@@ -477,6 +483,7 @@ def test_nothing_waits_for_an_object_in_the_mode_none(tmp_path: Path) -> None:
     assert simulated(script, tmp_path, THREE, USUAL) == set()
 
 
+@pytest.mark.deep
 def test_a_checkpoint_of_a_delta_table_follows_its_files(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> list[str]:
         app = await started(site)

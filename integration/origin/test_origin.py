@@ -30,7 +30,7 @@ from impl.origin.remote.bucket.interface import METADATA_BYTES_MAX, OriginBucket
 from integration.origin.buckets import KINDS, PART_BYTES, Opened, opened
 from integration.support.moto_server import Moto, in_xml, running
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 LONG = "x" * 64
 KEYS = (
@@ -361,7 +361,6 @@ def is_seen(kept: Kept | None, about: OriginObject | OriginEntry | None, body: b
     return expected == (about.content_type, about.metadata, about.sha256) and body in (None, kept.body)
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_origin_answers_as_a_dict_would(kind: str, moto: Moto) -> None:
     run_state_machine_as_test(

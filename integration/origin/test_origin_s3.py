@@ -72,6 +72,7 @@ def uploads(moto: Moto, origin_bucket: RemoteBucket) -> list[Any]:
     return moto.client.list_multipart_uploads(Bucket=bucket_of(origin_bucket)).get("Uploads", [])
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("fault", ("throttle", "fail", "cut", "lose"))
 def test_transient_failures_are_retried(fault: Fault, moto: Moto) -> None:
     async def scenario() -> None:
@@ -94,6 +95,7 @@ def test_transient_failures_are_retried(fault: Fault, moto: Moto) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("fault", "kind"),
     (
@@ -161,6 +163,7 @@ def test_a_retried_conditional_put_that_finds_its_own_object_has_an_unknown_outc
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("fault", ("throttle", "fail", "cut", "refuse"))
 @pytest.mark.parametrize("part", range(1, LARGE_PARTS + 1))
 def test_a_part_that_fails_makes_no_object_and_leaves_no_upload(fault: Fault, part: int, moto: Moto) -> None:
@@ -282,6 +285,7 @@ def test_an_outage_costs_no_more_requests_than_the_calls_and_the_budget(moto: Mo
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 def test_no_more_requests_are_under_way_than_the_limit(moto: Moto) -> None:
     async def scenario() -> None:
         origin_bucket = await open_moto(moto, replace(LIMITS, in_flight_max=3))

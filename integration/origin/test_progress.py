@@ -32,6 +32,7 @@ async def status_after(site: IncidentSite, time_s: float) -> Any:
     return await site.operator.call("admin:GetCacheStatus", bucket="edge")
 
 
+@pytest.mark.deep
 def test_the_time_counts_down_while_one_large_object_is_shipped(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> list[Any]:
         await attach(site, "write_back")
@@ -74,6 +75,7 @@ def test_a_pin_shows_the_rate_of_all_nodes_and_when_nothing_moves(tmp_path: Path
     assert (stuck["bytes_per_s"], stuck["remaining_s"]) == (0, None)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_back"])
 def test_a_pins_remaining_bytes_fall_while_a_block_arrives(tmp_path: Path, mode: str) -> None:
     async def script(site: IncidentSite) -> list[Any]:
@@ -93,6 +95,7 @@ def test_a_backlog_that_has_been_sent_waits_for_the_origin_and_not_for_the_link(
     assert found and found.summary == "everything has been sent, but the origin has not confirmed it yet"
 
 
+@pytest.mark.deep
 def test_there_is_no_warning_if_the_backlog_has_just_been_empty(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> Any:
         await attach(site, "write_back")

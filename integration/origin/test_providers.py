@@ -221,6 +221,7 @@ def test_only_the_head_of_an_archived_object_asks_the_origin(tmp_path: Path) -> 
     play(tmp_path, PROFILES["aws"], script, lifetime_s=60, mode="write_through")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["write_back", "write_through"])
 def test_versions_are_shipped_and_deleted_where_a_policy_requires_conditions(mode: str, tmp_path: Path) -> None:
     bodies = (b"1" * 200_000, b"2" * 9 * MIB, b"3")
@@ -237,6 +238,7 @@ def test_versions_are_shipped_and_deleted_where_a_policy_requires_conditions(mod
     play(tmp_path, [REQUIRED_CONDITIONS], script, lifetime_s=60, mode=mode)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("profile", [PROFILES["ceph"], [REQUIRED_CONDITIONS]], ids=["bare_etags", "required"])
 def test_a_site_is_recovered_from_a_store_with_demands_on_conditions(profile: Sequence[Rule], tmp_path: Path) -> None:
     async def script(photos: Photos) -> None:
@@ -249,6 +251,7 @@ def test_a_site_is_recovered_from_a_store_with_demands_on_conditions(profile: Se
     play(tmp_path, profile, script, mode="write_through")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("status", [301, 307, 403, 404, 407])
 def test_stale_objects_are_served_while_a_proxy_responds_in_place_of_the_origin(status: int, tmp_path: Path) -> None:
     async def page(request: HttpRequest, body: bytes) -> Response:

@@ -82,6 +82,7 @@ def test_a_bucket_is_attached_above_the_origin_of_another_site_only_for_reading(
     simulated(script, tmp_path, ONE)
 
 
+@pytest.mark.deep
 def test_an_earlier_object_in_a_nested_folder_is_shipped_read_and_deleted(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         key = f"backup/{FENCE_KEY}"

@@ -24,6 +24,7 @@ def upload_of(request: StoreRequest) -> str:
     return parse_qs(urlsplit(request.target).query).get("uploadId", [""])[0]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("method", "code"),
     [("PUT", "InvalidRequest"), ("PUT", "InvalidArgument"), ("POST", "InvalidRequest"), ("POST", "InvalidPart")],

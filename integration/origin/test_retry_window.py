@@ -13,10 +13,10 @@ from tracegen.amberio.scenarios.scenario import OriginShape
 from tracegen.amberio.targets.incidents.origin import ONE
 from tracegen.amberio.targets.incidents.site import IncidentSite
 
-pytestmark = pytest.mark.gate
 WINDOW_S = 40.0
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_metadata_is_evicted_only_after_the_window_for_retries(is_deleted: bool, tmp_path: Path) -> None:
     async def put(site: IncidentSite) -> int:

@@ -46,6 +46,7 @@ def test_three_nodes_ship_a_backlog_at_nine_tenths_of_the_links_rate(tmp_path: P
     assert 0.9 <= 20 * OBJECT_BYTES / RATE / simulated(script, tmp_path, THREE, USUAL) <= 1.1
 
 
+@pytest.mark.deep
 def test_versions_that_are_overwritten_while_they_wait_for_the_link_are_not_sent(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
         site.origin.hold([ExistingObject(f"edge/{number}", b"old", "a/b") for number in range(8)])
@@ -79,6 +80,7 @@ async def slowdown_of(
     return await mean_s(range(3, 3 + REQUESTS)) / idle_s
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("shape", [ONE, THREE], ids=["one", "three"])
 def test_a_small_cold_read_takes_at_most_twice_as_long_beside_a_pin(tmp_path: Path, shape: ClusterShape) -> None:
     async def script(site: IncidentSite) -> tuple[float, Any]:
@@ -157,6 +159,7 @@ def test_a_flush_ships_one_object_after_the_other_and_each_once(tmp_path: Path) 
     assert early == 3 and sent_bytes < 10.9 * OBJECT_BYTES
 
 
+@pytest.mark.deep
 def test_a_small_range_does_not_wait_for_the_block_that_a_pin_is_fetching(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> float:
         site.origin.hold([ExistingObject("edge/p/large", site.rng.randbytes(12 * MIB), "a/b")])

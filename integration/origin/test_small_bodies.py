@@ -17,7 +17,7 @@ from tracegen.amberio.targets.incidents.origin import ONE
 from tracegen.amberio.targets.incidents.site import A_WHILE_S, IncidentSite
 from tracegen.core.cluster import ExistingObject
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 CACHE_BYTES = 4 * 1024 * 1024
 BODIES = {f"photos/{number}": bytes([number]) * 64 * 1024 for number in range(24)} | {"photos/empty": b""}
 """Three eighths of the cache, which is more than its share for inline bodies."""

@@ -139,6 +139,7 @@ CAFE = "café".encode().decode("latin-1")
 """Header text has one character per byte."""
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("kind", ["directory", "simulated", "s3"])
 def test_an_object_is_taken_over_with_the_headers_tags_and_acl_it_was_written_with(kind: str, moto: Moto) -> None:
     async def scenario(origin_bucket: OriginBucket, headers: dict[str, str], body: bytes) -> Attributes:

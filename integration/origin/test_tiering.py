@@ -87,6 +87,7 @@ def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, b
     back.start("n1")
 
 
+@pytest.mark.deep
 def test_a_write_through_that_the_origin_does_not_take_is_unknown_and_shipped_later(
     moto: Moto, through: TieredNodes
 ) -> None:
@@ -214,6 +215,7 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
         assert nodes.ask("n1", "GET", "/old-bucket/large?versionId=null").body == LARGE * 40
 
 
+@pytest.mark.deep
 def test_operators_can_locate_ship_and_restore_objects_on_demand(moto: Moto, back: TieredNodes) -> None:
     """The origin index shows which ranges of an object are on a node's disks."""
     assert back.ask("n1", "PUT", blob("demand/large"), LARGE * 40).status == 201
@@ -305,6 +307,7 @@ def test_a_tombstone_is_collected_only_after_its_deletion_is_finalized_at_the_or
         assert {body_at_origin(moto, nodes, path) for path in paths} == {b"rewritten"}
 
 
+@pytest.mark.deep
 def test_the_tags_of_an_imported_object_can_be_changed_in_write_through_mode(moto: Moto, tmp_path: Path) -> None:
     nodes = tiered(moto, tmp_path, 1, mode="write_through")
     nodes.more = {"init_scan": {"enabled": True}}
@@ -317,6 +320,7 @@ def test_the_tags_of_an_imported_object_can_be_changed_in_write_through_mode(mot
         assert nodes.ask("n1", "GET", "/old/1").body == LARGE
 
 
+@pytest.mark.deep
 def test_a_node_ends_in_time_though_its_origin_is_silent(moto: Moto, tmp_path: Path) -> None:
     nodes = tiered(moto, tmp_path, 1, mode="write_back")
     with running(nodes):

@@ -64,7 +64,7 @@ def test_a_light_installation_has_exactly_what_its_package_imports(package: str,
     assert used | inherited == own | inherited and own <= used
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("python", PYTHONS)
 @pytest.mark.parametrize("platform", PLATFORMS)
 def test_every_needed_package_is_locked_and_has_a_wheel(platform: str, python: str) -> None:

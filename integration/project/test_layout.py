@@ -75,7 +75,7 @@ def runs_for_ever(function: ast.AST) -> bool:
     )
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_only_background_tasks_which_survive_errors_run_for_ever() -> None:
     endless = [
         f"{file.relative_to(ROOT)} {node.name}"

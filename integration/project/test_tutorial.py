@@ -14,6 +14,8 @@ from integration.project.clone import Clone
 from integration.support.packages import ROOT, need
 from tracegen.backends.spawning import free_ports
 
+pytestmark = pytest.mark.deep
+
 TUTORIAL = (ROOT / "docs/tutorial/first-spec.md").read_text(encoding="utf-8")
 FILE = re.compile(r"`([\w/]+\.\w+)`")
 FOLDER = re.compile(r"directory `([\w/]+)`")
@@ -72,13 +74,11 @@ def follow(title: str, clone: Clone) -> None:
                     output += ended.stdout
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("title", ["1. A first verdict", "2. A first mutant", "3. A first specification"])
 def test_a_section_works_as_it_is_written(title: str, tmp_path: Path) -> None:
     follow(title, Clone(tmp_path))
 
 
-@pytest.mark.deep
 def test_the_session_of_the_readme_is_a_real_one(tmp_path: Path) -> None:
     (session,) = re.findall(r"```console\n\$ (.*?)```", (ROOT / "README.md").read_text(encoding="utf-8"), re.DOTALL)
     clone = Clone(tmp_path)
@@ -88,7 +88,6 @@ def test_the_session_of_the_readme_is_a_real_one(tmp_path: Path) -> None:
         assert pattern(shown).search(output), output
 
 
-@pytest.mark.gate
 def test_a_cluster_that_is_started_by_hand_logs_no_warning_and_is_verified(tmp_path: Path) -> None:
     """The blocks of this page share variables and background jobs, so one shell runs all of them."""
     need("curl")

@@ -112,6 +112,7 @@ def test_a_command_prints_the_version_of_the_project(command: str, shell: Shell)
     assert shell(f"{command} --version") == f"{command} {version}\n"
 
 
+@pytest.mark.deep
 def test_the_demo_is_accepted(shell: Shell) -> None:
     shell("tracegen demo")
 
@@ -125,6 +126,7 @@ def test_a_scenario_runs_with_an_origin(backend: str, shell: Shell, tmp_path: Pa
     shell(f"tracegen run tiny.toml --no-check --backend {backend}")
 
 
+@pytest.mark.deep
 def test_a_run_of_another_installation_is_verified(shell: Shell, tmp_path: Path) -> None:
     (tmp_path / "tiny.toml").write_text(SCENARIO)
     bash('"$python" -m tracegen run tiny.toml --no-check --backend sim --out run', tmp_path, {"python": sys.executable})
@@ -142,16 +144,19 @@ def test_quickstart_serves_the_console_and_passes_the_s3_check(venv: Path, shell
         shell(f"tracegen s3 --endpoint http://127.0.0.1:{port} --keys {keys} --operations 200 --clients 2")
 
 
+@pytest.mark.deep
 def test_a_shipped_model_is_checked(shell: Shell) -> None:
     assert "546" in shell("checker model --spec membership --only stray")
 
 
+@pytest.mark.deep
 def test_a_new_spec_is_written(shell: Shell, tmp_path: Path) -> None:
     module = "---- MODULE Bit ----\nVARIABLE x\nInit == x = FALSE\nFlip == x' = ~x\nNext == Flip\n====\n"
     (tmp_path / "Bit.tla").write_text(module)
     assert "events: Flip" in shell("checker new-spec Bit.tla")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("extra", "command"),
     [

@@ -111,6 +111,7 @@ def test_shipped_objects_stay_whole_through_an_upgrade_and_a_later_recovery(
         assert_only_the_genuine_objects_open(BucketClient(nodes.client("n1", "AKIAROOT"), bucket.name))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("revision", REVISIONS)
 def test_shipped_objects_are_whole_after_a_recovery_from_the_old_checkpoint(
     revision: str, moto: Moto, tmp_path: Path

@@ -84,6 +84,7 @@ async def unknown_losses(site: IncidentSite) -> int:
     return sum("late request" in each["text"] for each in (await site.operator.call("admin:GetExposure"))["losses"])
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mishap", "shape"),
     [(crash, ONE), (restart, ONE), (crash_and_restart, ONE), (stop_waiting, ONE), (stay_down, THREE)],
@@ -109,6 +110,7 @@ def test_a_deleted_object_does_not_appear_at_a_detached_origin(tmp_path: Path) -
     assert simulated(script, tmp_path, ONE, ORIGIN) == ["edge/kept"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mishap", "sizes_bytes", "status"),
     [(restart, (1, 2, None), 200), (crash, (1, 2), 200), (crash, (1, 2, 1), 503), (crash, (1, 1), 503)],

@@ -18,7 +18,7 @@ from integration.support.cluster import Nodes, read_files, running
 from integration.support.lost_site import ORIGIN_KEY, RECOVERABLE, Successor
 from integration.support.moto_server import Moto
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 
 @pytest.fixture(scope="module")

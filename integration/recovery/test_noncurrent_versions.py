@@ -96,6 +96,7 @@ async def expect_at_origin(site: IncidentSite, version: str) -> None:
     expect("whether the body is intact", (await send(site, "GET", f"/data/k?versionId={version}")).body == BODY, True)
 
 
+@pytest.mark.deep
 def test_a_version_survives_the_expiry_of_noncurrent_versions(tmp_path: Path) -> None:
     async def script(site: IncidentSite, cloud: SimCloud) -> None:
         version = await put(site, BODY)

@@ -26,6 +26,7 @@ def save(site: Nodes) -> None:
     site.json("cluster", "checkpoint")
 
 
+@pytest.mark.deep
 def test_the_checkpoint_at_a_read_only_or_abandoned_origin_is_refused(tmp_path: Path) -> None:
     (place := tmp_path / "origin").mkdir()
     with running(Nodes(tmp_path / "old", 1, preset=RECOVERABLE)) as site:

@@ -195,6 +195,7 @@ def test_the_key_alone_brings_back_configuration_users_and_a_lost_log(tmp_path: 
         assert new.interrupt() == 0
 
 
+@pytest.mark.deep
 def test_the_only_node_of_a_log_points_to_recover_as_soon_as_it_starts_on_a_wiped_disk(tmp_path: Path) -> None:
     with running(Logged(tmp_path, 1)) as node:
         wait_until(lambda: node.request("PUT /logged").status == 200)

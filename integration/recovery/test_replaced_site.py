@@ -93,6 +93,7 @@ async def prepared_writes(site: IncidentSite, folder: str) -> dict[str, Callable
     }
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("scope", ["cluster", "bucket"])
 def test_a_replaced_site_acknowledges_no_kind_of_write_in_any_mode(tmp_path: Path, scope: str) -> None:
     async def script(site: IncidentSite) -> list[tuple[str, str]]:
@@ -116,6 +117,7 @@ def test_a_replaced_site_acknowledges_no_kind_of_write_in_any_mode(tmp_path: Pat
     assert simulated(script, tmp_path, ONE, replace(WRITE_BACK, rules=rules) if scope == "cluster" else NO_ORIGIN) == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
 @pytest.mark.parametrize(
     ("faults", "status"),
@@ -144,6 +146,7 @@ def test_an_origin_that_answers_is_not_taken_for_unreachable(
     assert simulated(script, tmp_path, ONE, WRITE_BACK) == status
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("faults", [RouteFaults(outage="refuses"), RouteFaults(outage="silent")], ids=["reset", "hole"])
 def test_only_the_first_write_of_an_outage_waits_and_none_is_admitted_after_it(
     tmp_path: Path, faults: RouteFaults
@@ -163,6 +166,7 @@ def test_only_the_first_write_of_an_outage_waits_and_none_is_admitted_after_it(
     assert simulated(script, tmp_path, ONE, WRITE_BACK) == (0, 409)
 
 
+@pytest.mark.deep
 def test_no_write_waits_for_the_fence_behind_a_saturated_uplink(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> tuple[int, bool]:
         await own_origin(site)
@@ -235,6 +239,7 @@ def test_no_client_reads_on_an_expired_lease_while_the_origin_answers(tmp_path: 
         assert old.request("GET /local/k", by="alice").status == 409
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
 @pytest.mark.parametrize("scope", ["cluster", "bucket"])
 def test_a_site_notices_its_successor_before_its_first_request(tmp_path: Path, scope: str, restarts: bool) -> None:
@@ -250,6 +255,7 @@ def test_a_site_notices_its_successor_before_its_first_request(tmp_path: Path, s
     assert simulated(script, tmp_path, ONE, WRITE_BACK if scope == "cluster" else NO_ORIGIN) == 409
 
 
+@pytest.mark.deep
 def test_a_replaced_site_shows_its_volumes_only_to_administrators(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> list[str]:
         await own_origin(site)
@@ -284,6 +290,7 @@ def test_a_replaced_site_shows_its_volumes_only_to_administrators(tmp_path: Path
     assert simulated(script, tmp_path, ONE, WRITE_BACK) == ["export"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "faults",
     [RouteFaults(outage="refuses"), RouteFaults(outage="silent"), RouteFaults(throttle=1.0), RouteFaults(slow_s=20)],

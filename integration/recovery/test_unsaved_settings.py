@@ -27,6 +27,7 @@ async def attach(site: IncidentSite, mode: str) -> None:
     await site.operator.attach(BUCKET, f"s3://cloud/{PREFIX}", mode=mode, access_key_id="id", secret_access_key="s")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("mode", "statuses"), [("write_through", [424, 200, 424]), ("write_back", [200, 200, 204])])
 def test_an_unsaved_change_takes_effect_and_is_acknowledged_only_with_write_back(
     tmp_path: Path, mode: str, statuses: list[int]
@@ -39,6 +40,7 @@ def test_an_unsaved_change_takes_effect_and_is_acknowledged_only_with_write_back
     assert simulated(script, tmp_path, ONE) == statuses
 
 
+@pytest.mark.deep
 def test_a_change_outwaits_a_short_failure_of_the_checkpoint(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
         await attach(site, "write_through")

@@ -10,7 +10,6 @@ from integration.support.attached import BucketClient, attached
 from integration.support.cluster import PROGRAM, Nodes, running, wait_until
 from integration.support.lost_site import RECOVERABLE, Successor
 
-pytestmark = pytest.mark.gate
 EARLIER_RELEASE = """
 import runpy, impl.protocol.versions as versions, impl.storage.engine as engine
 versions.has_history, engine.BACKFILLED = lambda head: False, "unused"
@@ -28,6 +27,7 @@ class Upgraded(Nodes):
         return [*self.program, *super().command(node)[len(PROGRAM) :]]
 
 
+@pytest.mark.deep
 def test_an_upgraded_site_that_reports_no_losses_is_recovered_completely(tmp_path: Path) -> None:
     with moto_server.running() as moto:
         with running(Upgraded(tmp_path / "old", 1, preset=RECOVERABLE)) as old:

@@ -12,6 +12,7 @@ from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, 
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_a_new_bucket_is_accessible_only_to_its_owner(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     for outsider in (who(nodes, "other"), who(nodes, "nobody")):
@@ -39,6 +40,7 @@ def test_a_new_bucket_is_accessible_only_to_its_owner(nodes: Nodes, s3: Any, buc
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"x"
 
 
+@pytest.mark.deep
 def test_list_buckets_pages_show_only_the_callers_buckets(nodes: Nodes, bucket: str) -> None:
     names = [f"{bucket}-{number}" for number in range(9)]
     owners = [("owner", "other", "other")[number % 3] for number in range(9)]
@@ -52,6 +54,7 @@ def test_list_buckets_pages_show_only_the_callers_buckets(nodes: Nodes, bucket: 
         assert len(pages) == -(-len(own) // size)
 
 
+@pytest.mark.deep
 def test_a_public_read_acl_allows_anonymous_reads_and_nothing_else(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="public", Body=b"seen", ACL="public-read")
@@ -119,6 +122,7 @@ def test_each_version_is_as_public_as_its_own_acl_says(nodes: Nodes, s3: Any, bu
     assert nodes.ask("n1", "DELETE", f"/{bucket}/k?versionId={public}").status == 403
 
 
+@pytest.mark.deep
 def test_reading_or_copying_tags_needs_its_own_permission(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", Tagging="a=b")
@@ -142,6 +146,7 @@ def test_reading_or_copying_tags_needs_its_own_permission(nodes: Nodes, s3: Any,
     assert outcome(other.put_object_tagging, Bucket=bucket, Key="k", Tagging={"TagSet": []}) == "AccessDenied"
 
 
+@pytest.mark.deep
 def test_object_and_bucket_acls_are_reported_and_enforced(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="public", Body=b"", ACL="public-read")

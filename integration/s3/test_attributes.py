@@ -4,6 +4,8 @@
 
 from typing import Any
 
+import pytest
+
 from integration.support.cluster import Nodes
 from integration.support.s3_fixtures import bucket, nodes, refused, s3  # noqa: F401
 
@@ -18,6 +20,7 @@ def attributes(s3: Any, bucket: str, key: str, names: list[str], **more: Any) ->
     return dict(response)
 
 
+@pytest.mark.deep
 def test_parts_are_listed_in_pages(s3: Any, bucket: str) -> None:
     named = {"Bucket": bucket, "Key": "in parts"}
     named["UploadId"] = s3.create_multipart_upload(**named, ChecksumAlgorithm="SHA256")["UploadId"]

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from xml.etree import ElementTree as ET
 
+import pytest
 from botocore.auth import S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
@@ -17,6 +18,7 @@ from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, 
 READ_FOR_ALL = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "/*"}
 
 
+@pytest.mark.deep
 def test_changes_of_one_bucket_at_once_never_undo_each_other(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     document = policy_of(bucket, [READ_FOR_ALL])

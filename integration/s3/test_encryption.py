@@ -57,6 +57,7 @@ def at(bucket: str) -> At:
     return {"Bucket": bucket, "Key": "k"}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ENCRYPTED)
 def test_clients_see_the_size_etag_checksum_and_bytes_of_the_plaintext(
     nodes: Nodes, s3: Any, at: At, mode: str, is_small: bool
@@ -89,6 +90,7 @@ def test_parts_of_any_numbers_and_sizes_make_one_object(s3: Any, at: At, mode: s
     assert read(s3, at, mode, Range=f"bytes={FRAME}-{3 * FRAME}") == whole[FRAME : 3 * FRAME + 1]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("source", WRITING)
 def test_copies_of_objects_and_parts_take_any_mode_but_never_lose_their_encryption(
     s3: Any, at: At, source: str
@@ -122,6 +124,7 @@ def test_each_version_keeps_its_own_key(s3: Any, at: At) -> None:
     assert read(s3, at, "sse-kms") == read(s3, at, "sse-c", VersionId="null") == body
 
 
+@pytest.mark.deep
 def test_a_buckets_default_holds_for_every_way_to_write(nodes: Nodes, s3: Any, bucket: str, at: At) -> None:
     source, body = at | {"Key": "from before"}, content(FRAME + 1)
     s3.put_object(**source, Body=body)
@@ -218,6 +221,7 @@ def test_a_retry_gets_the_first_outcome_unless_it_asks_for_another_key(s3: Any, 
         s3.put_object(**at, Body=b"x", IfNoneMatch="*", **WRONG)
 
 
+@pytest.mark.deep
 def test_no_disk_origin_log_or_trace_has_plaintext_or_a_key(nodes: Nodes, s3: Any, at: At) -> None:
     secret, public, pin = random.randbytes(12).hex().encode(), random.randbytes(12).hex().encode(), b"4711"
     for mode in WRITING:

@@ -45,6 +45,7 @@ def code(reply: Reply) -> str:
     return str(ET.fromstring(reply.body).findtext("Code"))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size", [0, 5, 64 * 1024 + 1, len(LARGE)])
 def test_a_signed_form_uploads_its_file(nodes: Nodes, s3: Any, bucket: str, size: int) -> None:
     s3.delete_public_access_block(Bucket=bucket)

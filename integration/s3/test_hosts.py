@@ -21,6 +21,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield started
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("key", KEYS)
 def test_a_virtual_hosted_key_may_look_like_the_path_of_another_api(nodes: Nodes, key: str) -> None:
     to_bucket = {"Host": f"the-bucket.{DOMAIN}:8080"}

@@ -27,6 +27,7 @@ def counted(nodes: Nodes) -> dict[str, float]:
     return {name: float(value) for name, value in re.findall(r"^(amberio_(?:http|s3)_\S+) (\S+)$", text, re.M)}
 
 
+@pytest.mark.deep
 def test_requests_are_counted_by_s3_operation(nodes: Nodes) -> None:
     s3: Any = nodes.client()
     s3.create_bucket(Bucket="bucket")

@@ -14,6 +14,7 @@ from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, re
 PART = 5 * 1024 * 1024
 
 
+@pytest.mark.deep
 def test_an_upload_in_parts_is_one_object_once_it_is_completed(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes)
     key, bodies = "größe//in parts", [LARGE[:PART], LARGE[1 : PART + 2], b"end"]
@@ -73,6 +74,7 @@ def test_an_upload_with_invalid_parts_is_refused(s3: Any, bucket: str) -> None:
         s3.abort_multipart_upload(**named)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("algorithm", ["CRC32", "CRC64NVME", "SHA256"])
 def test_the_transfer_manager_uploads_with_checksums(s3: Any, bucket: str, algorithm: str) -> None:
     s3.upload_fileobj(io.BytesIO(LARGE), bucket, "k", ExtraArgs={"ChecksumAlgorithm": algorithm})

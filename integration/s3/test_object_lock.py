@@ -50,6 +50,7 @@ def put(s3: Any, bucket: str, **lock: object) -> dict[str, str]:
     return {"Bucket": bucket, "Key": "k", "VersionId": version}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("lock", [locked("COMPLIANCE"), {"ObjectLockLegalHoldStatus": "ON"}], ids=["date", "hold"])
 def test_no_request_removes_a_locked_version(nodes: Nodes, s3: Any, bucket: str, lock: dict[str, Any]) -> None:
     version = put(s3, bucket, **lock)

@@ -70,6 +70,7 @@ MAY = """
 """A policy, a caller, the operations that it may use, and the response for a missing key."""
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("name", POLICIES)
 def test_a_policy_says_who_may_do_what(nodes: Nodes, s3: Any, bucket: str, name: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
@@ -105,6 +106,7 @@ def test_each_of_many_keys_needs_permission(nodes: Nodes, s3: Any, bucket: str) 
     assert [item["Key"] for item in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["other"]
 
 
+@pytest.mark.deep
 def test_conditions_see_who_sends_a_request_and_how(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
@@ -137,6 +139,7 @@ def test_conditions_see_who_sends_a_request_and_how(nodes: Nodes, s3: Any, bucke
         assert ways() == allowed, condition
 
 
+@pytest.mark.deep
 def test_versions_have_permissions_of_their_own(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.delete_public_access_block(Bucket=bucket)
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})

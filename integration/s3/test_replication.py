@@ -15,7 +15,7 @@ from integration.support.names import unique_name
 from integration.support.presets import KEYS
 from integration.support.s3_fixtures import LARGE, outcome, policy_of, refused
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 ON = {"Status": "Enabled"}
 TOMORROW = datetime.now(UTC).replace(microsecond=0) + timedelta(1)
@@ -95,7 +95,6 @@ def test_a_replica_has_the_id_time_bytes_metadata_and_lock_of_its_source(sites: 
     wait_until(lambda: described(sites.there, **named) == described(here, **named))
 
 
-@pytest.mark.deep
 def test_both_sides_write_one_key_and_each_id_means_the_same_version_on_both(sites: Sites, bucket: str) -> None:
     """With more versions than a head holds."""
     named, sides = {"Bucket": bucket, "Key": "k"}, (sites.here, sites.there)
@@ -118,7 +117,6 @@ def test_both_sides_write_one_key_and_each_id_means_the_same_version_on_both(sit
         assert {each: s3.get_object(**named, VersionId=each)["Body"].read() for each in ids} == bodies
 
 
-@pytest.mark.deep
 def test_an_upload_in_parts_keeps_its_etag_and_does_not_come_back(sites: Sites, bucket: str) -> None:
     there, named = sites.there, {"Bucket": bucket, "Key": "parts"}
     upload = named | {"UploadId": there.create_multipart_upload(**named)["UploadId"]}
@@ -135,7 +133,6 @@ def test_an_upload_in_parts_keeps_its_etag_and_does_not_come_back(sites: Sites, 
     assert_moved(sites.far.scrape(), metrics.REPLICATED_BYTES)
 
 
-@pytest.mark.deep
 def test_only_selected_versions_are_copied_and_no_removal_is(sites: Sites, bucket: str) -> None:
     here, named = sites.here, {"Bucket": bucket, "Key": "k"}
     replicate(here, bucket, bucket, Filter={"Prefix": "k"}, DeleteMarkerReplication={"Status": "Disabled"})
@@ -150,7 +147,6 @@ def test_only_selected_versions_are_copied_and_no_removal_is(sites: Sites, bucke
     assert [version[1] for version in history(sites.there, bucket)] == [last["VersionId"], first["VersionId"]]
 
 
-@pytest.mark.deep
 def test_a_version_that_cannot_be_copied_fails_and_holds_up_no_later_one(sites: Sites, bucket: str) -> None:
     here, named = sites.here, {"Bucket": bucket, "Key": "k"}
     replicate(here, bucket, "without-lock")
@@ -167,7 +163,6 @@ def test_a_version_that_cannot_be_copied_fails_and_holds_up_no_later_one(sites: 
     assert outcome(here.get_bucket_replication, Bucket=bucket) == "ReplicationConfigurationNotFoundError"
 
 
-@pytest.mark.deep
 def test_a_replica_needs_its_right_and_is_applied_once_and_in_order(sites: Sites, bucket: str) -> None:
     def send(actions: list[str], *generations: int) -> list[int]:
         allow = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "/*"}
@@ -183,7 +178,6 @@ def test_a_replica_needs_its_right_and_is_applied_once_and_in_order(sites: Sites
     assert sites.far.ask("n1", "PUT", f"/{bucket}/k", b"x", {"x-amberio-original": f"7.{0:016} 1"}).status == 403
 
 
-@pytest.mark.deep
 def test_a_user_cannot_have_rules_write_where_it_may_not(sites: Sites, bucket: str) -> None:
     account = Caller(sites.far, {"AccessKeyId": "AKIAALICE", "SecretAccessKey": KEYS["AKIAALICE"]})
     allow = {"Effect": "Allow", "Action": ["s3:*ReplicationConfiguration", "s3:PutBucketLogging"], "Resource": "*"}
@@ -199,7 +193,6 @@ def test_a_user_cannot_have_rules_write_where_it_may_not(sites: Sites, bucket: s
     assert [outcome(s3.put_bucket_logging, **logs) for s3 in (limited, trusted)] == ["AccessDenied", "ok"]
 
 
-@pytest.mark.deep
 def test_changes_outlast_a_dead_destination_and_the_node_that_took_them(sites: Sites, bucket: str) -> None:
     sites.far.kill("n1")
     s3 = sites.near.client("n3")

@@ -83,6 +83,7 @@ def test_a_rule_removes_what_explain_predicted(nodes: Nodes, s3: Any, bucket: st
     assert outcome(s3.get_bucket_lifecycle_configuration, Bucket=bucket) == "NoSuchLifecycleConfiguration"
 
 
+@pytest.mark.deep
 def test_a_transitioned_body_leaves_the_disk_and_a_restore_brings_it_back(nodes: Nodes, s3: Any, bucket: str) -> None:
     body, old = LARGE[:200_000], {"Bucket": bucket, "Key": "old"}
     s3.put_object(**old, Body=body)

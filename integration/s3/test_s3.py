@@ -46,6 +46,7 @@ def test_a_bucket_name_must_be_valid_and_unique(nodes: Nodes, s3: Any, bucket: s
 # -- objects
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size", [0, 1, 64 * 1024, 64 * 1024 + 1, len(LARGE)])
 def test_an_object_is_readable_through_every_node(nodes: Nodes, bucket: str, size: int) -> None:
     first, *_ = clients = everywhere(nodes)
@@ -59,6 +60,7 @@ def test_an_object_is_readable_through_every_node(nodes: Nodes, bucket: str, siz
         assert client.head_object(Bucket=bucket, Key="k")["ContentLength"] == size
 
 
+@pytest.mark.deep
 def test_any_key_is_an_object_of_its_own(s3: Any, bucket: str) -> None:
     for number, key in enumerate(NASTY):
         s3.put_object(Bucket=bucket, Key=key, Body=b"%d" % number)
@@ -108,6 +110,7 @@ def test_reading_a_missing_key_returns_404_and_deleting_it_succeeds(s3: Any, buc
         s3.get_object(Bucket="no-such-bucket", Key="k")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size", [1000, len(LARGE)])
 def test_a_range_returns_exactly_its_bytes(s3: Any, bucket: str, size: int) -> None:
     body = LARGE[:size]
@@ -120,6 +123,7 @@ def test_a_range_returns_exactly_its_bytes(s3: Any, bucket: str, size: int) -> N
         s3.get_object(Bucket=bucket, Key="k", Range=f"bytes={size}-")
 
 
+@pytest.mark.deep
 def test_exactly_one_concurrent_create_wins(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes) * 3
 
@@ -142,7 +146,7 @@ def test_exactly_one_concurrent_create_wins(nodes: Nodes, bucket: str) -> None:
 # -- checksums and encodings
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("algorithm", ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"])
 @pytest.mark.parametrize("size", [5, len(LARGE)])
 def test_a_checksum_is_checked_kept_and_returned(s3: Any, bucket: str, algorithm: str, size: int) -> None:
@@ -233,7 +237,7 @@ def test_native_lists_and_reads_never_show_system_paths(nodes: Nodes, s3: Any, b
         assert nodes.ask("n1", "GET", f"/_/api/v1/blobs?prefix={quote(spelling)}").json["items"] == []
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_node_without_keys_denies_everything_unless_anonymous_access_is_on(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:

@@ -40,6 +40,7 @@ def s3(nodes: TlsNodes) -> Any:
     return nodes.by_tls(nodes.files["certificate_file"])
 
 
+@pytest.mark.deep
 def test_an_object_written_over_tls_is_readable_with_and_without_tls(nodes: TlsNodes, s3: Any) -> None:
     for key, body in (("small", b"body"), ("large", LARGE)):
         s3.put_object(Bucket="bucket", Key=key, Body=body)
@@ -47,6 +48,7 @@ def test_an_object_written_over_tls_is_readable_with_and_without_tls(nodes: TlsN
         assert nodes.client().get_object(Bucket="bucket", Key=key)["Body"].read() == body
 
 
+@pytest.mark.deep
 def test_the_transfer_manager_works_by_tls(s3: Any, tmp_path: Path) -> None:
     file, back = tmp_path / "file", tmp_path / "back"
     file.write_bytes(LARGE * 2)
@@ -190,6 +192,7 @@ def test_without_tls_the_tls_port_answers_nothing(nodes: TlsNodes) -> None:
         assert b"HTTP" not in plain.recv(65536)
 
 
+@pytest.mark.deep
 def test_a_silent_crowd_at_the_tls_port_does_not_use_up_the_nodes_files(nodes: TlsNodes, s3: Any) -> None:
     process = nodes.pid("n1")
     soft, hard = resource.prlimit(process, resource.RLIMIT_NOFILE)
@@ -248,6 +251,7 @@ def test_a_certificate_and_a_key_from_windows_are_used(tmp_path: Path, encoding:
     assert context.expires_at_s
 
 
+@pytest.mark.deep
 def test_a_node_does_not_start_with_the_key_of_another_certificate(tmp_path: Path) -> None:
     files = certificate(tmp_path, "own") | {"key_file": certificate(tmp_path, "other")["key_file"]}
     nodes = TlsNodes(tmp_path / "cluster", 1, files=files)

@@ -83,6 +83,7 @@ def test_an_object_from_before_versioning_is_the_null_version(s3: Any, bucket: s
     assert sorted(listed(s3, bucket)) == sorted([("k", new, False, False), ("k", "null", True, True)])
 
 
+@pytest.mark.deep
 def test_large_versions_copies_and_uploads_keep_their_bytes(s3: Any, versioned: str) -> None:
     first = put(s3, versioned, "k", LARGE)
     second = put(s3, versioned, "k", b"small")
@@ -108,6 +109,7 @@ def test_large_versions_copies_and_uploads_keep_their_bytes(s3: Any, versioned: 
     assert body_of(s3, versioned, "k", second) == b"small"
 
 
+@pytest.mark.deep
 def test_exactly_one_concurrent_create_wins_in_a_versioned_bucket(nodes: Nodes, versioned: str) -> None:
     clients = everywhere(nodes)
 
@@ -125,6 +127,7 @@ def test_exactly_one_concurrent_create_wins_in_a_versioned_bucket(nodes: Nodes, 
     assert [version for _, version, _, _ in listed(clients[0], versioned)] == made
 
 
+@pytest.mark.deep
 def test_writes_through_all_nodes_at_once_each_keep_their_version(nodes: Nodes, versioned: str) -> None:
     """A write with an unknown outcome is retried by its client, and still makes only one version.
 
@@ -150,6 +153,7 @@ def test_many_versions_are_deleted_at_once(s3: Any, versioned: str) -> None:
     assert [version for key, version, _, _ in listed(s3, versioned) if key == "k"] == [ids[1]]
 
 
+@pytest.mark.deep
 def test_amendments_at_once_through_all_nodes_lose_no_write(nodes: Nodes, versioned: str) -> None:
     clients = everywhere(nodes)
     first = put(clients[0], versioned, "k", b"first")
@@ -168,6 +172,7 @@ def test_amendments_at_once_through_all_nodes_lose_no_write(nodes: Nodes, versio
     assert len(clients[0].get_object_tagging(Bucket=versioned, Key="k", VersionId=first)["TagSet"]) == 1
 
 
+@pytest.mark.deep
 def test_tags_and_acl_changed_at_once_are_both_changed(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes)
     clients[0].delete_public_access_block(Bucket=bucket)
@@ -187,6 +192,7 @@ def test_tags_and_acl_changed_at_once_are_both_changed(nodes: Nodes, bucket: str
             assert len(other.get_object_acl(Bucket=bucket, Key=key)["Grants"]) == 2
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("version", ["", "abc", "-1", "01", "9" * 40, "1.5"])
 def test_a_version_id_that_nobody_gave_out_is_refused_clearly(s3: Any, versioned: str, version: str) -> None:
     put(s3, versioned, "k", b"x")
@@ -194,6 +200,7 @@ def test_a_version_id_that_nobody_gave_out_is_refused_clearly(s3: Any, versioned
     assert (code_of(error), error.response["ResponseMetadata"]["HTTPStatusCode"]) == ("InvalidArgument", 400)
 
 
+@pytest.mark.deep
 def test_versions_that_have_left_the_head_are_read_tagged_listed_and_deleted(nodes: Nodes, bucket: str) -> None:
     s3, other = everywhere(nodes)[0], everywhere(nodes)[-1]
     s3.put_object(Bucket=bucket, Key="k", Body=b"before versioning")

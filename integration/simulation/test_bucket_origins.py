@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
 import pytest
 
@@ -10,8 +9,6 @@ from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.scenarios.scenario import AmberioScenario
 from tracegen.amberio.search.seeds import run_case
 from tracegen.amberio.targets.case import Case
-
-IN_GATE: Final = ("import-beside-writes",)
 
 
 def attached(scenario: AmberioScenario) -> AmberioScenario:
@@ -25,10 +22,11 @@ def attached(scenario: AmberioScenario) -> AmberioScenario:
     return replace(scenario, origin=replace(origin, scope="bucket", rules=rules))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "scenario",
     [
-        pytest.param(attached(each), id=each.name, marks=pytest.mark.gate if each.name in IN_GATE else pytest.mark.deep)
+        pytest.param(attached(each), id=each.name)
         for each in map(scenarios.load, sorted(scenarios.scenario_files()))
         if each.origin.kind == "s3"
     ],

@@ -48,6 +48,7 @@ def test_a_change_through_a_node_whose_clock_is_behind_expires_nothing_early(tmp
     simulated(script, tmp_path, THREE)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_logged", [False, True], ids=["register", "log"])
 @pytest.mark.parametrize("is_new", [True, False], ids=["new key", "overwrite"])
 def test_a_change_is_not_made_after_another_node_has_abandoned_its_announcement(

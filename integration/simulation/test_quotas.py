@@ -38,6 +38,7 @@ async def put(site: IncidentSite, node: str, key: object, size_bytes: int) -> in
     return (await site.client.ask("PUT", f"/data/{node}-{key}", bytes(size_bytes), at=node)).status
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("quota", ["bytes_max=2000", "objects_max=20"])
 def test_concurrent_writes_through_all_nodes_fill_a_quota_and_never_exceed_it(quota: str, tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
@@ -47,6 +48,7 @@ def test_concurrent_writes_through_all_nodes_fill_a_quota_and_never_exceed_it(qu
     on_three_nodes(script, tmp_path, quota)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_killed", [False, True], ids=["idle", "killed"])
 def test_one_object_can_take_all_that_is_free_although_another_node_has_claimed_a_part(
     is_killed: bool, tmp_path: Path
@@ -60,6 +62,7 @@ def test_one_object_can_take_all_that_is_free_although_another_node_has_claimed_
     on_three_nodes(script, tmp_path, "bytes_max=10000")
 
 
+@pytest.mark.deep
 def test_a_node_that_has_lost_its_claim_does_not_commit_what_it_had_reserved(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -99,6 +102,7 @@ async def overtaken(site: IncidentSite, target: str, meanwhile: Callable[[], Awa
     return status
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("quota", "target", "headers"),
     [
@@ -124,6 +128,7 @@ def test_an_overwrite_is_refused_if_its_object_is_deleted_and_the_space_is_taken
     on_three_nodes(script, tmp_path, quota)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("quota", ["bytes_max=100", "bytes_max=1000"], ids=["full", "spacious"])
 @pytest.mark.parametrize("is_conditional", [False, True], ids=["plain", "conditional"])
 def test_an_overwrite_that_another_has_overtaken_depends_only_on_its_own_condition(
@@ -150,6 +155,7 @@ def test_a_full_bucket_accepts_concurrent_overwrites_of_one_key(tmp_path: Path) 
     on_three_nodes(script, tmp_path, "bytes_max=100")
 
 
+@pytest.mark.deep
 def test_a_busy_node_changes_the_tally_far_less_often_than_it_writes(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         with patch.object(Share, "_write", autospec=True, side_effect=Share._write) as writes:

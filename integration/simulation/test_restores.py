@@ -37,6 +37,7 @@ def test_backups_from_before_and_after_a_move_are_refused_or_have_all_objects(tm
     assert simulated(script, tmp_path, TWO) == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("first", "second"), [("n1", "n2"), ("n2", "n1")])
 def test_the_node_that_starts_later_refuses_until_the_operator_accepts_the_loss(
     tmp_path: Path, first: str, second: str
@@ -57,6 +58,7 @@ def test_the_node_that_starts_later_refuses_until_the_operator_accepts_the_loss(
     simulated(script, tmp_path, TWO)
 
 
+@pytest.mark.deep
 def test_a_change_of_membership_before_the_backups_or_after_the_restore_is_no_obstacle(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         await site.put(*"abcdefgh", size_bytes=1)
@@ -87,6 +89,7 @@ async def until_forgotten(site: IncidentSite, path: str) -> None:
     await until(f"{path} is forgotten", is_forgotten, timeout_s=10 * GRACE_S)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("first", "second"), [("n1", "n2"), ("n2", "n1")])
 def test_backups_between_which_a_deletion_was_forgotten_are_refused(tmp_path: Path, first: str, second: str) -> None:
     async def script(site: IncidentSite) -> None:

@@ -44,6 +44,7 @@ def set_grace(site: IncidentSite, grace_s: int, *nodes: str) -> None:
     site.operator.configure({"encryption": {"rotation_grace_s": grace_s}}, *nodes)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("shape", [ClusterShape(1, 1, 1, slots=4), THREE], ids=["one", "three"])
 def test_clusters_with_one_configuration_label_their_objects_with_different_ids(
     shape: ClusterShape, tmp_path: Path
@@ -61,6 +62,7 @@ def test_clusters_with_one_configuration_label_their_objects_with_different_ids(
     assert labelled == named and len(set(named)) == 2
 
 
+@pytest.mark.deep
 def test_a_cluster_keeps_its_id_through_restarts_and_the_loss_of_each_disk(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> set[str]:
         await found_again(site)
@@ -149,6 +151,7 @@ def test_the_first_node_of_a_grown_cluster_does_not_start_from_a_file_that_lists
     simulated(script, tmp_path, ONE_AND_SPARES)
 
 
+@pytest.mark.deep
 def test_a_grown_cluster_refuses_the_disk_of_another_that_began_with_the_same_single_node(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> str:
         await found_again_alone(site)
@@ -201,6 +204,7 @@ def test_nodes_that_are_declared_new_wait_for_the_first_node_to_choose_the_id(tm
     assert simulated(script, tmp_path, THREE) == ([], 1)
 
 
+@pytest.mark.deep
 def test_a_node_that_has_changed_its_settings_makes_no_majority_with_a_new_node(tmp_path: Path) -> None:
     """n2 may still be serving with the first values, which n1 has presented to it."""
 
@@ -220,6 +224,7 @@ def test_a_node_that_has_changed_its_settings_makes_no_majority_with_a_new_node(
     assert simulated(script, tmp_path, THREE) == ["n2"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mistaken", ["n1", "n2", "n2 n3"])
 def test_a_mistake_at_the_first_start_can_be_corrected(mistaken: str, tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> list[str]:
@@ -269,6 +274,7 @@ def test_a_copy_that_is_known_to_be_outdated_recovers_from_the_other_nodes(copie
     assert simulated(script, tmp_path, dataclasses.replace(THREE, disks_per_node=2)) == [1, 1]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("down", [(), ("n1",)], ids=["others-up", "witness-down"])
 def test_a_copy_from_just_before_a_power_cut_is_refused(
     copied: set[str], down: tuple[str, ...], tmp_path: Path

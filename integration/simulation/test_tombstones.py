@@ -10,7 +10,7 @@ from tracegen.amberio.targets.table import TARGETS
 from tracegen.core.run_paths import RunPaths
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_collectors_own_report_is_the_cause_of_the_others(tmp_path: Path) -> None:
     assert TARGETS["cluster"].simulate(Case(1, scenario="deleted-again"), RunPaths(tmp_path)).found == ()
     lines = (json.loads(line) for file in tmp_path.glob("traces/*.ndjson") for line in file.read_text().splitlines())

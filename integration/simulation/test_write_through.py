@@ -103,6 +103,7 @@ def test_a_volume_does_not_wait_for_the_origin_if_the_operator_has_chosen_so(
     assert simulated(script, tmp_path, ONE) == b"x" * BLOCK
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("mode", "waits"), [("write_back", True), ("write_through", False)])
 def test_a_volume_outwaits_the_fence_of_an_origin_that_falls_silent(mode: str, waits: bool, tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> object:
@@ -126,6 +127,7 @@ def test_a_replaced_write_back_site_acknowledges_no_write_to_a_volume(tmp_path: 
     assert simulated(script, tmp_path, ONE, BACK) == "unknown"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("count", [1, 2])
 def test_neither_a_commit_to_tables_nor_its_retry_is_acknowledged_before_the_origin_has_it(
     count: int, tmp_path: Path

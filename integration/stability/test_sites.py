@@ -1,7 +1,10 @@
 """What was stored with any earlier commit opens, whole, with this checkout (docs/status.md#what-stays-stable)."""
 
 import shutil
+from collections.abc import Collection, Sequence
+from itertools import cycle
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -15,6 +18,13 @@ from integration.support.cluster import running, wait_until
 ALL = [pytest.param(commit, name, id=f"{commit.name}-{name}") for commit in recorded() for name in SITES]
 WITH_ORIGIN = [each for each in ALL if each.values[1] != "cluster"]
 WITH_CHECKPOINT = [each for each in WITH_ORIGIN if each.values[0].has(Capability.CHECKPOINTS)]
+ONE_OF_EACH_COMMIT = [f"{commit.name}-{name}" for commit, name in zip(recorded(), cycle(reversed(SITES)))]
+OLDEST_WITH_CHECKPOINT = [each.id for each in WITH_CHECKPOINT if each.values[0] == WITH_CHECKPOINT[0].values[0]]
+
+
+def with_gate(cases: Sequence[Any], ids: Collection[str]) -> list[Any]:
+    """Return the cases, of which only those with these ids run in the gate."""
+    return [pytest.param(*each.values, id=each.id, marks=() if each.id in ids else pytest.mark.deep) for each in cases]
 
 
 def test_a_response_may_gain_fields_but_must_keep_its_values_and_lists() -> None:
@@ -31,7 +41,7 @@ def test_a_response_may_gain_fields_but_must_keep_its_values_and_lists() -> None
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize(("commit", "name"), ALL)
+@pytest.mark.parametrize(("commit", "name"), with_gate(ALL, ONE_OF_EACH_COMMIT))
 def test_a_site_gives_the_same_responses_after_an_upgrade(
     commit: Commit, name: str, tmp_path: Path, is_small: bool
 ) -> None:
@@ -39,7 +49,7 @@ def test_a_site_gives_the_same_responses_after_an_upgrade(
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize(("commit", "name"), WITH_CHECKPOINT)
+@pytest.mark.parametrize(("commit", "name"), with_gate(WITH_CHECKPOINT, OLDEST_WITH_CHECKPOINT))
 def test_a_site_gives_the_same_responses_after_a_recovery(commit: Commit, name: str, tmp_path: Path) -> None:
     with unpacked(commit.folder / f"{name}.tar.xz", tmp_path) as recording:
         check_recovery(recording, tmp_path)

@@ -57,6 +57,7 @@ def written(nodes: CorruptingNodes, key: str) -> str:
     return path
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("what", CORRUPTIONS)
 def test_a_row_that_is_corrupted_is_not_served_and_is_recovered(nodes: CorruptingNodes, what: str) -> None:
     path = written(nodes, f"read-{len(what)}")
@@ -70,6 +71,7 @@ def test_a_row_that_is_corrupted_is_not_served_and_is_recovered(nodes: Corruptin
     assert (response.status, response.body) == (200, BODY)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("what", CORRUPTIONS)
 def test_a_change_through_a_node_whose_row_is_corrupt_keeps_the_body(nodes: CorruptingNodes, what: str) -> None:
     path = written(nodes, f"tagged-{len(what)}")

@@ -38,6 +38,7 @@ def downgrade(file: Path) -> None:
     connection.close()
 
 
+@pytest.mark.deep
 def test_nodes_start_on_the_data_of_an_older_version_unless_migration_is_disabled(tmp_path: Path) -> None:
     bodies = {f"old/{number}": b"%d" % number if number % 4 else LARGE + b"%d" % number for number in range(12)}
     with running(Nodes(tmp_path, 3)) as nodes:

@@ -93,7 +93,7 @@ def test_a_corrupt_format_number_is_not_taken_for_a_newer_one(tmp_path: Path) ->
     engines.check_formats(tmp_path)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_node_exits_on_a_newer_directory_and_changes_no_file(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1)) as nodes:
         assert nodes.put("n1", "cat", b"meow").status == 201

@@ -13,7 +13,7 @@ from integration.support import presets
 from integration.support.cluster import Nodes, blob, read_files, running, wait_until
 from integration.support.presets import Preset
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 LARGE = bytes(range(256)) * 400
 GRACE_S = 3.0
@@ -40,6 +40,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KeepingNodes]:
     healing = {"every_s": 600, "parts_every_s": 0.2, "parts_grace_s": GRACE_S, "scrub_bytes_per_s": 64 * 1024 * 1024}
     limits = {"cache_bytes": 1}  # so that reads go to the database
     with running(KeepingNodes(tmp_path_factory.mktemp("kept"), 3, limits=limits, healing=healing)) as started:
+        assert started.ask("n1", "PUT", "/bucket").status == 200
         yield started
 
 
@@ -66,7 +67,6 @@ def test_a_part_that_is_corrupted_or_vanishes_is_fetched_again_though_nobody_rea
 def test_a_small_body_that_is_corrupted_in_its_row_is_rewritten(nodes: KeepingNodes) -> None:
     body = b"a body that rides in the head"
     assert nodes.put("n1", "small", body).status == 201
-    assert nodes.ask("n1", "PUT", "/bucket").status == 200
     assert nodes.ask("n1", "PUT", "/bucket/small", body).status == 200
     for path in ("small", "bucket/small"):
         nodes.wait_until_replicated(path)
@@ -93,7 +93,6 @@ def see_a_part_collected(nodes: KeepingNodes, path: str) -> None:
     wait_until(lambda: all(nodes.counted(node, "amberio_gc")["passes"] > passes[node] for node in nodes.names))
 
 
-@pytest.mark.deep
 def test_only_unreferenced_parts_are_collected_after_the_grace_period(nodes: KeepingNodes) -> None:
     kept, older = LARGE + b"kept", LARGE + b"older"
     assert nodes.put("n1", "stays", kept).status == 201

@@ -13,6 +13,8 @@ from integration.traces.recombination import MANIFEST, WITH_KILLS, Behaviour, be
 from integration.traces.test_version_index import IMPORTED, VALID, behaviour, step
 from integration.traces.tiering_traces import tiering_traces
 
+pytestmark = pytest.mark.deep
+
 
 def check_lies(sources: Sequence[Behaviour], run: Path) -> list[Lie]:
     """Assert that the sources are accepted, and that each lie about them is refused at its proposal by TLC alone."""
@@ -28,7 +30,6 @@ def check_lies(sources: Sequence[Behaviour], run: Path) -> list[Lie]:
     return list(named.values())
 
 
-@pytest.mark.gate
 def test_lies_about_versions_and_imports_are_refused(tmp_path: Path) -> None:
     recovered = {
         "two versions above a base": [step("put", 11, id_base=10), step("put", 11, 12, id_base=10)],
@@ -40,7 +41,6 @@ def test_lies_about_versions_and_imports_are_refused(tmp_path: Path) -> None:
     assert (len({lie.result for lie in checked}), len({lie.excuse for lie in checked})) == (10, 3)
 
 
-@pytest.mark.deep
 def test_lies_about_a_simulated_run_are_refused(tmp_path: Path) -> None:
     sources = behaviours(run_of_simulator(tmp_path / "simulated", WITH_KILLS))
     assert len(check_lies(sources, tmp_path / "run")) >= 50

@@ -85,7 +85,7 @@ def refused(tmp_path_factory: pytest.TempPathFactory) -> CommandResult:
 # -- accepted ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_good_run_is_accepted_with_every_line_of_its_traces_counted(accepted: CommandResult) -> None:
     assert (accepted.exit_code, accepted.verdict.status, accepted.verdict.reasons) == (0, "accepted", [])
     kinds = [json.loads(line)["event"] for line in _lines(accepted.run)]
@@ -100,12 +100,12 @@ def test_a_good_run_is_accepted_with_every_line_of_its_traces_counted(accepted: 
     assert accepted.verdict.replay.distinct_states == accepted.verdict.replay.expected_states > accepted.verdict.events
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_with_json_it_prints_the_verdict_and_nothing_else(accepted: CommandResult) -> None:
     assert msgspec.json.decode(accepted.output, type=Verdict) == accepted.verdict
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_junit_file_of_a_good_run_has_no_failure(accepted: CommandResult) -> None:
     assert {name: accepted.suite.get(name) for name in ("tests", "failures", "errors")} == {
         "tests": "3",
@@ -306,12 +306,8 @@ DAMAGES: Final = [
 ]
 
 
-@pytest.mark.gate
-@pytest.mark.parametrize(
-    "damage",
-    [*DAMAGES[:3], *(pytest.param(damage, marks=pytest.mark.deep) for damage in DAMAGES[3:])],
-    ids=lambda damage: damage.__name__.replace("_", " "),
-)
+@pytest.mark.deep
+@pytest.mark.parametrize("damage", DAMAGES, ids=lambda damage: damage.__name__.replace("_", " "))
 def test_an_uncheckable_run_exits_with_2_and_a_one_line_reason(
     damage: Callable[[Path], str], baseline: Path, tmp_path: Path
 ) -> None:

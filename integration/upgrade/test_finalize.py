@@ -15,7 +15,7 @@ from tracegen.amberio.cluster.next_release import CURRENT, NEXT
 from tracegen.amberio.cluster.upgrades import unpacked_next
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_cluster_is_finalized_under_load_once_all_nodes_are_up(tmp_path: Path) -> None:
     upgraded, more = dict.fromkeys(("n1", "n2", "n3"), unpacked_next()), {"initial_cluster_version": CURRENT}
     with running(Mixed(tmp_path, 3, preset=ADMINISTERED, more=more, releases=upgraded)) as nodes:

@@ -132,6 +132,7 @@ def test_the_model_of_a_refinement_is_small_and_applies_each_action_to_all_argum
             assert all(source.definitions[each] == replayed[each] for each in (*operators, refinement.specification))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("file", "old", "new", "reason"),
     [

@@ -50,6 +50,7 @@ def test_the_manuals_history_is_refused_as_the_manual_says(file: Path) -> None:
     assert code == 1 and OUTPUT in output
 
 
+@pytest.mark.deep
 def test_a_kept_run_is_checked_again_and_keeps_its_first_verdict(file: Path) -> None:
     run = file.parent
     command(run, "--model", "register", "--out", run)
@@ -159,6 +160,7 @@ def of_keys(*keys: str) -> History:
     return History([replace(READ, id=number, key=key) for number, key in enumerate(keys)])
 
 
+@pytest.mark.deep
 def test_the_deadline_ends_one_long_step() -> None:
     verdict = check_history(Unruly(), of_keys("fine", "hangs"), deadline_s=2)
     assert verdict.status == "unchecked" and "the deadline passed" in verdict.reasons[0]
@@ -212,6 +214,7 @@ def test_a_deadline_keeps_what_was_assigned_to_a_models_class_and_module(monkeyp
     assert verdict.keys == {"a": "refused", "b": "refused", "c": "accepted"}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("digits", "key", "status"), [("a", "a", "refused"), ("", "1", "accepted")])
 def test_a_deadline_does_not_change_the_verdict_of_a_model_that_depends_on_another_module(
     monkeypatch: pytest.MonkeyPatch, digits: str, key: str, status: str

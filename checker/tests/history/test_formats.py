@@ -138,6 +138,7 @@ def test_malformed_input_is_reported_with_its_line_and_gets_no_verdict(
     assert code == 2 and message in output
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("model", "lines", "code"),
     [
@@ -234,6 +235,7 @@ def test_several_histories_get_a_line_each_and_the_worst_exit_code(tmp_path: Pat
     assert len(list(tmp_path.glob("out/*/report.html"))) == 2
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("arguments", "unwanted"),
     [

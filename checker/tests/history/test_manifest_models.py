@@ -91,6 +91,7 @@ def test_a_model_that_cannot_check_gives_no_verdict(lock: LockRun, model: str, l
     assert check.status == "unchecked" and reason in check.reasons[0]
 
 
+@pytest.mark.deep
 def test_a_model_beside_the_manifest_refuses_a_run_that_tlc_accepts(lock: LockRun) -> None:
     record(lock, FIRST)
     lock.manifest.write_text('history = "refuses.py"\n' + lock.manifest.read_text())

@@ -116,6 +116,7 @@ def test_chains_of_cas_and_the_general_search_agree_on_longer_histories(random: 
     assert any(CasRegister().check(history)) == any(SequentialModel.check(CasRegister(), history))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("snapshots", "kept", "broken"),
     [(True, "snapshot-isolation", "serializable"), (False, "read-committed", "snapshot-isolation")],

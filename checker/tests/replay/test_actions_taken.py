@@ -35,14 +35,15 @@ def verdict_of(folder: Path, action: str, more: str = "", spec: str = "") -> Ver
     return verify(folder / "log.ndjson", Options(folder / "m.toml"))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("action", "spec"),
     [
         (r"Down \/ Up", ", check_next = false"),
         ("x' = x + 1", ""),
-        pytest.param("IF e.up THEN Up ELSE Down", ", check_next = false", marks=pytest.mark.deep),
-        pytest.param("CASE e.up -> Up [] OTHER -> Down", "", marks=pytest.mark.deep),
-        pytest.param("Next", "", marks=pytest.mark.deep),
+        ("IF e.up THEN Up ELSE Down", ", check_next = false"),
+        ("CASE e.up -> Up [] OTHER -> Down", ""),
+        ("Next", ""),
     ],
 )
 def test_only_the_action_of_the_accepted_behaviour_counts(tmp_path: Path, action: str, spec: str) -> None:
@@ -50,6 +51,7 @@ def test_only_the_action_of_the_accepted_behaviour_counts(tmp_path: Path, action
     assert 'The run took 1 of the 3 actions of "C"; never taken: Down, Reset.' in text
 
 
+@pytest.mark.deep
 def test_a_run_without_a_required_action_gets_no_verdict(tmp_path: Path) -> None:
     verdict = verdict_of(tmp_path, "Up", "required_actions = ['Up', 'Reset', 'Rest']")
     never, misspelt = verdict.reasons
@@ -64,6 +66,7 @@ def test_an_action_that_later_events_may_take_is_not_known(tmp_path: Path, monke
     assert [verdict.requiring([name]).status for name in ("Up", "Down")] == ["accepted", "unchecked"]
 
 
+@pytest.mark.deep
 def test_a_run_is_no_behaviour_of_a_spec_whose_action_was_replaced(tmp_path: Path) -> None:
     verdict = verdict_of(tmp_path, "Down", spec=", constants = { Down = 'Up' }")
     assert verdict.status == "accepted" and "behaviour of" not in as_text(verdict)

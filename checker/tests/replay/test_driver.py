@@ -90,22 +90,26 @@ def test_valid_traces_are_accepted_and_corrupted_ones_refused_at_their_line(verd
         assert first_false(verdict, refusal.key)
 
 
+@pytest.mark.deep
 def test_behaviours_are_cut_at_snapshots(verdict: Verdict) -> None:
     assert f"replayed in {2 * (len(CASES) + 3)} segments, cut at snapshots" in verdict.notes
 
 
+@pytest.mark.deep
 def test_the_primed_conjunct_that_fails_is_named_with_the_variables_in_it(verdict: Verdict) -> None:
     false = first_false(verdict, "segment")
     assert (false.text, false.left, false.right) == ("e.term = (term[e.node])'", "6", "5")
     assert event_of(refusal_of(verdict, "segment")).state == {"term": "(a: 4, b: 0, c: 0)"}
 
 
+@pytest.mark.deep
 def test_a_false_guard_is_shown_with_the_arguments_of_its_action(verdict: Verdict) -> None:
     assert first_false(verdict, "guard") == Conjunct(
         "s # t", False, "a", "a", "Send(s = a, t = a)", calls=("Send(e.node, e.to)",), place="Relay.tla:22"
     )
 
 
+@pytest.mark.deep
 def test_the_nearest_message_in_a_bag_is_shown(verdict: Verdict) -> None:
     *_, choice, false = event_of(refusal_of(verdict, "bag")).conjuncts
     assert "nearest" in choice.text and "from: a" in choice.text and "to: b" in choice.text
@@ -114,6 +118,7 @@ def test_the_nearest_message_in_a_bag_is_shown(verdict: Verdict) -> None:
     assert first_false(verdict, "empty bag").text == "\\E m \\in DOMAIN network, which is empty"
 
 
+@pytest.mark.deep
 def test_a_failed_comparison_prints_only_the_differences(verdict: Verdict, tmp_path: Path) -> None:
     assert first_false(verdict, "snapshot").differences == ["at [a]: left 2, right 5"]
     assert first_false(verdict, "set of nodes").differences == ["only right has {c}"]

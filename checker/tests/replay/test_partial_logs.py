@@ -70,7 +70,7 @@ def refused(verdict: Verdict) -> dict[str | None, tuple[str, int]]:
     return {each.key: (each.name, event_of(each).position) for each in refusals_of(verdict)}
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_one_path_is_enough_for_logs_with_only_names_or_only_variables(tmp_path: Path) -> None:
     lines = cases(names=[*[{"event": "Retry"}] * 30, CLOSE], variables=[{"count": count} for count in range(1, 31)])
     verdict = checked(tmp_path, lines, BRANCHING, SPLIT)

@@ -65,13 +65,13 @@ def test_a_logged_null_is_a_value(field: Field) -> None:
     assert extract({"vote": None}, {"vote": field}) == {"vote": None}
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_an_absent_field_is_not_compared_but_a_null_is(tmp_path: Path) -> None:
     [refusal] = run_checker(tally(tmp_path), {}, {"n": 2}, {"n": None}).anomalies
     assert event_of(refusal).line == 3
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("spec", ["", "check_next = false"])
 def test_a_step_outside_next_is_refused_with_the_guard_that_forbids_it(tmp_path: Path, spec: str) -> None:
     [refusal] = run_checker(tally(tmp_path, spec), {"n": 1}, {}, {}, {}).anomalies
@@ -93,7 +93,7 @@ def test_each_step_of_an_event_must_be_within_bounds_that_the_manifest_can_raise
     assert verdict.status == ("refused" if false else "accepted")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("spec", "name"),
     [
@@ -112,7 +112,7 @@ def test_a_step_that_violates_a_property_is_refused(tmp_path: Path, spec: str, n
     assert (verdict.reasons, verdict.replay.canary) == ([], None)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_step_that_leaves_the_subscript_unchanged_need_not_be_one_of_next(tmp_path: Path) -> None:
     manifest = tally(
         tmp_path, "specification = 'Init /\\ [][Next]_sum'", event="""action = "n' = n + 1 /\\\\ sum' = sum" """
@@ -120,13 +120,13 @@ def test_a_step_that_leaves_the_subscript_unchanged_need_not_be_one_of_next(tmp_
     assert run_checker(manifest, {"n": 1}, {"n": 2}).status == "accepted"
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_vector_clock_overrules_the_order_of_lines(tmp_path: Path) -> None:
     manifest = tally(tmp_path, top='order = { by = "clock", field = "clock" }')
     assert run_checker(manifest, *({"n": n, "clock": {"system": n}} for n in (1, 3, 2))).status == "accepted"
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("spec", "not_checked", "is_behaviour"),
     [
@@ -164,6 +164,7 @@ def test_a_formula_with_a_local_of_another_module_is_not_claimed(tmp_path: Path)
     ) and not checks.covers_specification
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("line", ["", "PROPERTY Spec"])
 def test_a_trace_module_written_by_hand_checks_next_only_as_a_property(lock: LockRun, line: str) -> None:
     module, config = lock.manifest.with_name("Lock.tla"), lock.manifest.with_name("LockTrace.cfg")
@@ -220,7 +221,7 @@ def test_every_report_lists_what_nothing_constrains(tmp_path: Path, monkeypatch:
     assert all(escape(line) in (tmp_path / "report.html").read_text() for line in scope.lines())
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_fields_of_a_trace_module_written_by_hand_are_analysed_too(
     lock: LockRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:

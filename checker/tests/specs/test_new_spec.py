@@ -66,7 +66,7 @@ def new_spec(module: Path, folder: Path, *options: str) -> list[str]:
     return shlex.split(json.loads(result.stdout)["next"])[1:]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_first_run_is_accepted(tmp_path: Path) -> None:
     verdict = json.loads(CliRunner().invoke(app, [*new_spec(SPEC, tmp_path), "--json"]).stdout)
     assert (verdict["status"], verdict["replay"]["canary"], verdict["replay"]["traces"]) == ("accepted", True, 1)
@@ -146,6 +146,7 @@ Next == ((\E n \in 1..2 : Turn(n)) \/ Reset) /\ seen' = seen \cup {x}
     assert (verdict["status"], list(verdict["replay"]["coverage"])) == ("accepted", ["Turn", "Reset"])
 
 
+@pytest.mark.deep
 def test_a_constant_that_breaks_the_spec_is_reported_with_the_error_of_tlc(tmp_path: Path) -> None:
     result = CliRunner().invoke(app, ["new-spec", str(SPEC), "--out", str(tmp_path), "--constant", 'MaxTerm="many"'])
     assert result.exit_code == 2 and "integer" in result.output and "Server was guessed" in result.output

@@ -70,6 +70,7 @@ def test_half_a_character_truncates_the_last_line_of_a_log_but_spoils_a_document
             read_text(file)
 
 
+@pytest.mark.deep
 def test_a_long_line_is_refused_before_the_rest_is_read(tmp_path: Path) -> None:
     assert len(next(read_lines(saved(tmp_path, "x" * LINE_CHARS_MAX + "\n")))) == LINE_CHARS_MAX
     bomb = saved(tmp_path, gzip.compress(b"a\n") + gzip.compress(b"x" * 2**20) * 700, "file.gz")
@@ -108,6 +109,7 @@ def test_nesting_is_read_up_to_the_limit_and_refused_beyond_it(
             read(saved(tmp_path, "\n" + nested(levels)))
 
 
+@pytest.mark.deep
 def test_a_string_or_a_comment_neither_counts_as_nesting_nor_hides_it(tmp_path: Path) -> None:
     rng, valid = random.Random(1), 0
     pieces = ['"', "'", "\\", "\\\\", "\n", "#", "[" * 99, "]" * 99, "." * 99]

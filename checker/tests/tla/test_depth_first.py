@@ -6,7 +6,7 @@ import pytest
 
 from checker.tla import tlc
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 
 def search(folder: Path, invariant: str) -> tlc.TlcResult:

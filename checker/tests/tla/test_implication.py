@@ -53,6 +53,7 @@ FOLLOWS = [
 ]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("formula", "follows"), FOLLOWS)
 def test_an_action_follows_only_if_every_alternative_takes_it(formula: str, follows: bool) -> None:
     source, trees = spec()

@@ -66,6 +66,7 @@ def false_among(folder: Path, extends: str, formulas: Sequence[str], libraries: 
     return [formula for formula, value in zip(formulas, outcome.printed, strict=True) if value != "TRUE"]
 
 
+@pytest.mark.deep
 def test_the_community_operators_obey_their_laws(tmp_path: Path) -> None:
     assert false_among(tmp_path, "SequencesExt, FiniteSetsExt, BagsExt, Functions", LAWS, [COMMUNITY]) == []
 

@@ -2,7 +2,6 @@
 
 import json
 import os
-import select
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from checker.tests.processes import ends_within, is_running
 from checker.tla import resident, sany, tlc
 from checker.tla.java_isolation import isolation_options, java_environment
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 TIMEOUT_S = 60.0
 COUNTER = r"VARIABLE x  Init == x = 0  Next == x' = (x + 1) % 6", ""
@@ -120,7 +120,6 @@ def test_the_files_of_a_run_share_no_buffer_with_each_other_or_with_an_earlier_r
     assert (exit_code, distinct, inherited) == (0, 100, 0)
 
 
-@pytest.mark.deep
 def test_a_jvm_that_is_late_or_killed_is_replaced(tool: tlc.Tool, tmp_path: Path) -> None:
     assert run(tool, tmp_path, ENDLESS, 0.3).timed_out
     assert run(tool, tmp_path, COUNTER).distinct == 6
@@ -146,8 +145,7 @@ def test_the_jvm_ends_when_its_parent_is_killed() -> None:
     )
     with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
         assert parent.stdout
-        host = os.pidfd_open(int(parent.stdout.readline()))
+        host = int(parent.stdout.readline())
+        assert is_running(host)
         parent.kill()
-    ended, _, _ = select.select([host], [], [], TIMEOUT_S)
-    os.close(host)
-    assert ended
+    assert ends_within(host, TIMEOUT_S)

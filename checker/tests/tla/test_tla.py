@@ -142,6 +142,7 @@ def test_a_definition_is_printed_only_with_names_that_mean_the_same_in_the_root(
     assert read.variables_behind(read.named("I!Local")) == ["y"], "a tree can be read even if it cannot be printed"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("body", "expected"),
     [
@@ -152,7 +153,6 @@ def test_a_definition_is_printed_only_with_names_that_mean_the_same_in_the_root(
         ("EXTENDS Mine", "Mine, which was not found; name its folder or jar with --library"),
     ],
 )
-@pytest.mark.gate
 def test_an_invalid_spec_is_refused_with_its_line_or_a_remedy(body: str, expected: str) -> None:
     with pytest.raises(CannotCheck, match=f"(?s){expected}"):
         source.parse(tlc.locate().parser, {"Bad": f"---- MODULE Bad ----\n{body}\n====\n"}, "Bad")

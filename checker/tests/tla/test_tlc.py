@@ -43,6 +43,7 @@ def counter(tmp_path: Path) -> Run:
     return run
 
 
+@pytest.mark.deep
 def test_a_correct_model_reports_its_state_counts_and_no_error(counter: Run) -> None:
     outcome = counter()
     assert (outcome.exit_code, outcome.distinct, outcome.generated) == (0, 6, 6)
@@ -50,6 +51,7 @@ def test_a_correct_model_reports_its_state_counts_and_no_error(counter: Run) -> 
     assert outcome.collision is not None and float(outcome.collision) < 1e-6
 
 
+@pytest.mark.deep
 def test_a_violated_invariant_is_named_with_the_behaviour_that_leads_there(counter: Run) -> None:
     outcome = counter("INVARIANT Small\n")
     assert outcome.violated == "Small"
@@ -57,20 +59,24 @@ def test_a_violated_invariant_is_named_with_the_behaviour_that_leads_there(count
     assert [state.splitlines()[-1] for state in outcome.behaviour] == ["x = 0", "x = 1", "x = 2", "x = 3"]
 
 
+@pytest.mark.deep
 def test_an_invariant_violated_in_the_first_state_is_named(counter: Run) -> None:
     outcome = counter("INVARIANT NotZero\n")
     assert outcome.violated == "NotZero"
 
 
+@pytest.mark.deep
 def test_a_violated_action_property_is_named(counter: Run) -> None:
     outcome = counter("PROPERTY Growing\n", successor="x - 1")
     assert (outcome.violated, outcome.error) == ("Growing", None)
 
 
+@pytest.mark.deep
 def test_exactly_the_values_that_the_spec_prints_are_returned_in_order(counter: Run) -> None:
     assert counter("CONSTRAINT Says\n", limit=2).printed == ['<<"x", 0>>', '<<"x", 1>>', '<<"x", 2>>']
 
 
+@pytest.mark.deep
 def test_a_value_printed_over_several_lines_is_one_value(counter: Run) -> None:
     printed = counter("CONSTRAINT SaysMuch\n", limit=1).printed
     assert len(printed) == 2
@@ -83,17 +89,20 @@ def test_a_spec_that_does_not_parse_is_an_error_that_shows_the_place(counter: Ru
     assert outcome.exit_code != 0 and not outcome.finished
 
 
+@pytest.mark.deep
 def test_an_unknown_name_is_an_error_that_shows_the_name(counter: Run) -> None:
     outcome = counter(successor="y + 1")
     assert outcome.error is not None and "`y'" in outcome.error and "line 5" in outcome.error
 
 
+@pytest.mark.deep
 def test_an_unknown_name_in_the_configuration_is_an_error(counter: Run) -> None:
     outcome = counter("INVARIANT Absent\n")
     assert outcome.error is not None and "Absent" in outcome.error
     assert outcome.violated is None
 
 
+@pytest.mark.deep
 def test_a_spec_that_fails_while_it_is_evaluated_is_an_error_and_no_violation(counter: Run) -> None:
     outcome = counter(successor='x + "one"')
     assert outcome.error is not None and outcome.violated is None
@@ -105,6 +114,7 @@ def test_a_search_over_its_time_limit_is_stopped_and_reported(counter: Run) -> N
     assert outcome.error is not None and "2.5 s" in outcome.error
 
 
+@pytest.mark.deep
 def test_all_running_searches_can_be_stopped_from_another_thread(counter: Run) -> None:
     stopper = threading.Timer(1.5, tlc.stop_all)
     stopper.start()
@@ -113,6 +123,7 @@ def test_all_running_searches_can_be_stopped_from_another_thread(counter: Run) -
     assert outcome.error is not None and not outcome.timed_out
 
 
+@pytest.mark.deep
 def test_modules_are_found_in_libraries_and_nothing_is_left_beside_the_spec(tmp_path: Path) -> None:
     library, here = tmp_path / "library", tmp_path / "here"
     library.mkdir()

@@ -65,11 +65,13 @@ def test_every_defect_of_the_bundled_tlc_is_found_and_neutralised(monkeypatch: p
     assert not release.open_defects
 
 
+@pytest.mark.deep
 def test_values_are_right_in_other_forms_than_those_of_the_probe(tool: tlc.Tool, tmp_path: Path) -> None:
     body = "\n".join(f"ASSUME PrintT({fact})" for fact in FACTS)
     assert run(tool, tmp_path, body).printed == ["TRUE"] * len(FACTS)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("argument", ["s", "<<s>>[1]", "[a |-> s].a", "Apply(LAMBDA unused : s)"])
 def test_no_state_is_lost_however_a_primed_variable_is_passed_on(tool: tlc.Tool, tmp_path: Path, argument: str) -> None:
     body = rf"""VARIABLE x
@@ -129,6 +131,7 @@ def test_a_constraint_does_not_spoil_a_refutation_or_a_property_without_liveness
     assert (result.has_liveness, result.violated, result.error) == (True, violated, None)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("formula", "expected"), [("[][x' > x]_x", "with 2 workers"), ("<>(x = 0)", "with 1 worker")])
 def test_liveness_is_checked_by_one_worker(tmp_path: Path, formula: str, expected: str) -> None:
     body = f"VARIABLE x\nSpec == x = 0 /\\ [][x' = 1]_x\nP == {formula}"
@@ -160,6 +163,7 @@ def test_a_tlc_whose_defect_cannot_be_corrected_gives_no_verdict(
         run(replace(tool, release=release), tmp_path, "")
 
 
+@pytest.mark.deep
 def test_tlc_sends_no_statistics_even_if_its_user_has_allowed_that(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

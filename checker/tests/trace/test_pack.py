@@ -145,6 +145,7 @@ def expected(record: dict[str, Any], trace: list[dict[str, Any]]) -> tuple[Value
     )
 
 
+@pytest.mark.deep
 def test_tlc_decodes_what_was_packed(tmp_path: Path) -> None:
     draw = random.Random(7)
     records = [

@@ -17,6 +17,8 @@ from checker.tests.trace_module.test_trace_module import READS, check, module_wi
 from checker.tla import tlc
 from checker.tla.literals import literal
 
+pytestmark = pytest.mark.deep
+
 POSITIONS: Final = {"from 1": ("i", 1, "i + 1"), "from 0": ("i + 1", 0, "i + 1"), "level": ('TLCGet("level")', 0, "i")}
 """The number of the next event, the initial value of `i`, and its value after an event."""
 ACCESSES: Final = {
@@ -127,7 +129,6 @@ def compare(case: Case) -> bool:
     return is_good
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("case", "is_good"),
     [
@@ -141,7 +142,6 @@ def test_the_checker_agrees_with_plain_tlc_in_chosen_styles(case: Case, is_good:
     assert compare(case) == is_good
 
 
-@pytest.mark.deep
 @settings(max_examples=100)
 @given(
     st.builds(

@@ -111,7 +111,7 @@ def test_no_part_of_a_configuration_is_dropped(tmp_path: Path, config: str, reas
     assert reason in check(tmp_path, module, values(1, 2)).reasons[0]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_log_of_which_every_event_is_skipped_is_not_accepted(tmp_path: Path) -> None:
     body = r"""Add == x' = x + 1
 Spec == x = 0 /\ [][Add]_x

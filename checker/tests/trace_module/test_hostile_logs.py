@@ -36,6 +36,7 @@ def test_equal_numbers_get_equal_placeholders(tmp_path: Path) -> None:
     assert len(set(read_json(file, has_lines=True).values())) == 3
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("number", "use"), [(2**32 + 1, "Log[i].x = 1"), (1.5, "Log[i].x < 2")])
 def test_a_number_that_tlc_cannot_represent_is_an_error_if_it_is_used(tmp_path: Path, number: Any, use: str) -> None:
     module = module_with(

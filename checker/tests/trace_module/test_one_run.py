@@ -38,6 +38,7 @@ def test_one_run_accepts_and_counts_without_printing_the_events(tmp_path: Path, 
     assert "Draw" not in "".join(each for each in runs[0].printed if "client" in each)
 
 
+@pytest.mark.deep
 def test_one_run_shows_why_an_invariant_is_false(tmp_path: Path, runs: list[tlc.TlcResult]) -> None:
     module = module_with(tmp_path, COUNTS + "\nSmall == \\A limit \\in {2, 9} : x < limit", "INVARIANT Small")
     [event] = check(tmp_path, module, values(1, 2, 3)).refused_events

@@ -59,6 +59,7 @@ def test_a_refusal_names_its_line_its_false_conjunct_and_the_state(tmp_path: Pat
     assert not re.findall(r".*\b(?:key|node)s?\b.*", done.stdout + page)
 
 
+@pytest.mark.deep
 def test_an_accepted_log_names_the_actions_taken_and_the_formulas_set_aside(tmp_path: Path) -> None:
     verdict = check(tmp_path, TRACE, [draw("a", 1)])
     assert verdict.scope.specs[0].actions == {"Reset": False, "Draw": True, "Serve": False}
@@ -95,6 +96,7 @@ def test_a_doubt_gives_no_verdict_until_an_option_settles_it(
     assert verdict.status == "accepted" and any(option in each for each in verdict.limits)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("last", "text"),
     [
@@ -109,6 +111,7 @@ def test_the_last_event_is_refused_for_an_invariant_a_type_or_a_domain(tmp_path:
     assert "event 3 of 3" in headline and text in headline
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("records", [[], [{"message": "no event"}], [draw("a", None)]])
 def test_a_log_without_a_readable_event_gets_no_verdict(tmp_path: Path, records: list[Any]) -> None:
     assert check(tmp_path, TRACE, records).status == "unchecked"

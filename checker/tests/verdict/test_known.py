@@ -119,7 +119,7 @@ def test_the_traces_that_tlc_abandons_at_a_known_invariant_count_as_unchecked(
     assert "is a behaviour" not in result.stdout and "No new finding" in Path("out/report.html").read_text()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_two_conjuncts_that_call_one_operator_are_two_findings(tmp_path: Path) -> None:
     (tmp_path / "Pair.tla").write_text(
         "---- MODULE Pair ----\nVARIABLE x\nInit == x = 0\nIsZero(v) == v = 0\n"

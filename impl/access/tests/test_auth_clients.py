@@ -91,6 +91,7 @@ CALLS: dict[str, Call] = {
 }
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("endpoint", ["http://node.example:8080", "https://node.example"])
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS.keys())
 def test_boto3_requests_are_authenticated_and_their_bodies_decoded(call: Call, endpoint: str) -> None:

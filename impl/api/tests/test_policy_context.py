@@ -59,6 +59,7 @@ def apis() -> BothApis:
     return apis
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("parameter", PARAMETERS)
 def test_a_parameter_that_an_operation_does_not_use_grants_nothing(apis: BothApis, parameter: str) -> None:
     upload = begin(apis, "alice", {})

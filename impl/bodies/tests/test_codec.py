@@ -47,6 +47,7 @@ def stripe_of(code: Code, content: bytes) -> PartRef:
     return PartRef(sha256([content]), len(content), code)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("code", CODES, ids=lambda code: f"{code} {code.backend}")
 def test_any_shards_give_all_others_exactly_if_the_rules_call_them_decodable(code: Code) -> None:
     need(code.backend)

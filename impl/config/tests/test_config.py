@@ -440,7 +440,7 @@ def assert_refused(ended: subprocess.CompletedProcess[str], *texts: str) -> None
         assert text in ended.stderr
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_init_writes_the_clusters_configuration_once_and_says_so(tmp_path: Path) -> None:
     first = server(tmp_path, of_one(tmp_path), "--init")
     again = server(tmp_path, of_one(tmp_path), "--init")
@@ -452,6 +452,7 @@ def test_init_writes_the_clusters_configuration_once_and_says_so(tmp_path: Path)
     assert_refused(server(tmp_path, changed, "--init"), "amberio: namespace is other but the cluster was initialised")
 
 
+@pytest.mark.deep
 def test_a_bad_configuration_is_reported_line_by_line_with_exit_code_2(tmp_path: Path) -> None:
     content = of_one(tmp_path, limts={}, logging={"level": "loud"})
     ended = server(tmp_path, content)
@@ -495,10 +496,12 @@ def test_the_only_node_need_not_be_named(tmp_path: Path) -> None:
         read(tmp_path, tree(2)).node(None)
 
 
+@pytest.mark.deep
 def test_an_unknown_node_cannot_start(tmp_path: Path) -> None:
     assert_refused(server(tmp_path, of_one(tmp_path), node="n5"), "there is no node 'n5'", "use one of: n1")
 
 
+@pytest.mark.deep
 def test_a_port_in_use_is_named(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -507,11 +510,13 @@ def test_a_port_in_use_is_named(tmp_path: Path) -> None:
         assert_refused(server(tmp_path, of_one(tmp_path, port)), f"127.0.0.1:{port}", "in use")
 
 
+@pytest.mark.deep
 def test_a_disk_that_cannot_be_used_is_named(tmp_path: Path) -> None:
     (tmp_path / "data").write_text("a file where a directory should be")
     assert_refused(server(tmp_path, of_one(tmp_path)), str(tmp_path / "data"), "check disks[].path")
 
 
+@pytest.mark.deep
 def test_a_trace_directory_that_cannot_be_used_is_named(tmp_path: Path) -> None:
     (tmp_path / "traces").write_text("a file where a directory should be")
     content = of_one(tmp_path, trace={"enabled": True, "directory": str(tmp_path / "traces")})

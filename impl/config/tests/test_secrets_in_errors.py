@@ -67,6 +67,7 @@ def styles(tree: object) -> list[str]:
     return [yaml.safe_dump(tree, default_flow_style=is_flow, width=999, sort_keys=False) for is_flow in (False, None)]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("key", list(secret_keys()))
 def test_no_slip_near_a_secret_of_the_configuration_shows_it(key: str, tmp_path: Path) -> None:
     tree = with_marker(yaml.safe_load(yaml.safe_dump(NEIGHBOURS.get(key, {}))), key, "https://host.example")

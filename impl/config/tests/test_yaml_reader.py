@@ -14,6 +14,7 @@ LAUGHS = "\n".join(["a0: &a0 [x, x]", *(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}']
 CHAIN = "\n".join(["a0: &a0 x", *(f"a{n}: &a{n} {'[' * 20}*a{n - 1}{']' * 20}" for n in range(1, 30))])
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("load", [credentials.load, config.read_tree])
 @pytest.mark.parametrize(
     ("text", "error"),

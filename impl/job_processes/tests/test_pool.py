@@ -77,6 +77,7 @@ def test_a_job_ends_at_its_deadline() -> None:
         asyncio.run(asyncio.wait_for(run(pool, jobs.hang, asyncio.Queue()), 60))
 
 
+@pytest.mark.deep
 def test_a_job_ends_when_its_client_disconnects(pool: WorkerPool) -> None:
     async def check() -> None:
         started, peer = asyncio.Queue[int](), Mock(is_cancelled=False)

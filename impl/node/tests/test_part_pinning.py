@@ -108,6 +108,7 @@ async def node(directory: Path) -> AsyncIterator[Node]:
         await parts.close()
 
 
+@pytest.mark.deep
 def test_a_head_with_unavailable_parts_is_refused_and_the_previous_head_stays(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
@@ -145,6 +146,7 @@ def test_a_locally_lost_part_does_not_block_a_later_head_with_the_same_body(tmp_
     asyncio.run(run())
 
 
+@pytest.mark.deep
 def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_attributes(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
@@ -163,6 +165,7 @@ def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_at
     asyncio.run(run())
 
 
+@pytest.mark.deep
 def test_an_evicted_part_is_fetched_even_if_the_origin_was_invalidated_since(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
@@ -175,6 +178,7 @@ def test_an_evicted_part_is_fetched_even_if_the_origin_was_invalidated_since(tmp
     asyncio.run(run())
 
 
+@pytest.mark.deep
 def test_a_part_that_is_evicted_while_a_head_is_on_its_way_is_noticed(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:

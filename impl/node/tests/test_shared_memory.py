@@ -104,6 +104,7 @@ async def content(pieces: AsyncIterator[bytes | memoryview]) -> bytes:
     return b"".join([bytes(piece) async for piece in pieces])
 
 
+@pytest.mark.deep
 def test_uploads_that_stop_in_the_middle_keep_no_other_one_waiting() -> None:
     async def scenario() -> None:
         replicas = Replicas()
@@ -177,6 +178,7 @@ def test_a_replica_that_hangs_keeps_no_upload_waiting_and_little_memory(hung: st
     run(scenario)
 
 
+@pytest.mark.deep
 def test_a_part_is_read_from_another_replica_if_one_hangs() -> None:
     async def scenario() -> None:
         replicas = Replicas(("n1",))

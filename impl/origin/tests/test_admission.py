@@ -111,6 +111,7 @@ def test_background_transfers_fill_the_link_and_meet_their_deadline(
     assert max(link.times_s) < 150
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("nodes", [1, 3, 8])
 @pytest.mark.parametrize(("mbit", "round_trip_s"), [(2, 0.03), (2, 0.1), (20, 0.01), (20, 0.03)])
 @pytest.mark.parametrize("size_bytes", [MIB, 8 * MIB])
@@ -156,6 +157,7 @@ def test_the_parallel_transfers_of_a_client_do_not_make_a_full_link_look_empty()
     assert max(link.times_s) < 3.5 * 4 * MIB / link.bytes_per_s
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_moving", [False, True])
 def test_only_a_transfer_that_gets_no_response_is_passed(is_moving: bool) -> None:
     async def scenario() -> None:

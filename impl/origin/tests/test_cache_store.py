@@ -49,7 +49,7 @@ def bytes_below(directory: Path) -> int:
     return sum(file.stat().st_size for file in directory.rglob("*") if file.is_file())
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize(("key_bytes", "value_bytes"), [(8, 1), (1024, 1), (8, 4200), (8, 64 * KIB), (8, 129 * KIB)])
 def test_the_cache_stays_within_its_limit_and_a_scan_does_not_evict_hot_items(key_bytes: int, value_bytes: int) -> None:
     rig, limit_bytes, value = Rig(), 512 * KIB, bytes(value_bytes)

@@ -30,6 +30,7 @@ def profile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     _proxy_for.cache_clear()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("region", "settings"),
     [

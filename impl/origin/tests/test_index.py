@@ -158,7 +158,7 @@ class Cluster:
         return True
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize(("seed", "restarts"), [(0, 0.0), (1, 0.02), (2, 0.15)])
 def test_a_majority_shows_nothing_outdated_and_after_one_list_everything(
     tmp_path: Path, seed: int, restarts: float

@@ -5,6 +5,7 @@ what Paxos relies on: no promise is broken, and what was accepted at a ballot ne
 """
 
 import msgspec
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, initialize, invariant, precondition, rule
 
@@ -215,5 +216,6 @@ class AcceptorMachine(RuleBasedStateMachine):
         self.disk = msgspec.msgpack.encode(step.register)
 
 
+@pytest.mark.deep
 def test_an_acceptor_follows_its_table_and_keeps_its_promises(is_small: bool) -> None:
     walk(AcceptorMachine, examples=50 if is_small else 250, steps=40)

@@ -14,6 +14,8 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invaria
 from impl.protocol.placement import Site, Table, place
 from impl.protocol.tests.refuting import assert_refuted, walk
 
+pytestmark = pytest.mark.deep
+
 SLOTS = 64
 FACTOR_MAX = 5
 NODES_MAX = 16
@@ -179,7 +181,6 @@ def hashed_with_the_cluster(sites: Sequence[Site], factor: int, total_slots: int
     return tuple(tuple(name.split("/")[1] for name in replicas) for replicas in place(salted, factor, total_slots))
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     "wrong",
     [

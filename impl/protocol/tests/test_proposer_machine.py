@@ -6,6 +6,7 @@ once, obeys its precondition, and never happened if it was reported as failed.
 """
 
 import msgspec
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import (
     Bundle,
@@ -158,5 +159,6 @@ class ProposerMachine(RuleBasedStateMachine):
         return multiple(*self.cluster.in_flight())
 
 
+@pytest.mark.deep
 def test_coordinators_agree_on_one_chain_of_writes_whatever_the_network_does(is_small: bool) -> None:
     walk(ProposerMachine, examples=60 if is_small else 300, steps=50)

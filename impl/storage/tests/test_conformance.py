@@ -165,6 +165,7 @@ def test_events_that_the_trace_has_are_deleted_with_the_next_commit(engine: Open
 # -- ReplicaState
 
 
+@pytest.mark.deep
 @every_engine
 def test_slotlets_differ_exactly_where_heads_do(engine: OpenStore, tmp_path: Path) -> None:
     paths = [path for path in (f"p{number}" for number in range(400)) if slot(path) == 3]

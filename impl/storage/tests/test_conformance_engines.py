@@ -26,6 +26,8 @@ from impl.storage.tests.engines import QUICK
 from impl.storage.tests.model import Model, batches, query_results
 from impl.storage.tests.power import PoweredFiles, Trouble
 
+pytestmark = pytest.mark.deep
+
 TROUBLES: Final = get_args(Trouble)
 Action = Batch | str
 """A commit, a "checkpoint", or a "restart"."""
@@ -111,13 +113,11 @@ class EngineMachine(RuleBasedStateMachine):
         self.engine.abandon()
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("name", ENGINES)
 def test_an_engine_matches_the_model_over_restarts_kills_and_power_cuts(name: str, is_small: bool) -> None:
     walk(partial(EngineMachine, name), examples=3 if is_small else 25, steps=15)
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("trouble", TROUBLES)
 @pytest.mark.parametrize("name", [name for name, kind in ENGINES.items() if kind.is_durable])
 @settings(max_examples=2, phases=[Phase.generate])

@@ -148,7 +148,7 @@ def test_a_store_of_format_1_is_converted_once(tmp_path: Path) -> None:
     assert digest["format"] == convert.CONVERTED_FORMAT
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("trouble", ["kill", "power cut"])
 def test_a_crash_at_any_write_of_a_conversion_loses_nothing(
     tmp_path: Path, trouble: Trouble, monkeypatch: pytest.MonkeyPatch

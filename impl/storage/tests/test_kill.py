@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import msgspec
+import pytest
 
 from impl.base.model import Register
 from impl.storage.sqlite.engine import Sqlite
@@ -53,6 +54,7 @@ def trace_lines(directory: Path, incarnation: int) -> list[dict[str, object]]:
     return [msgspec.json.decode(line) for line in trace_file(directory, NODE, incarnation).read_bytes().splitlines()]
 
 
+@pytest.mark.deep
 def test_after_any_kill_everything_acknowledged_is_there_and_trace_and_disk_agree(tmp_path: Path) -> None:
     rounds = []
     accepted: dict[str, int] = {}

@@ -349,6 +349,6 @@ class StorageMachine(RuleBasedStateMachine):
             self.kept_parts.is_whole[key] = True
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_acknowledged_writes_survive_any_fault_of_the_process_or_disk(is_small: bool) -> None:
     walk(StorageMachine, examples=16 if is_small else 80, steps=40)

@@ -22,6 +22,7 @@ async def statuses(site: IncidentSite, *keys: str) -> list[int]:
     return [(await site.client.ask("GET", f"/photos/{key}")).status for key in keys]
 
 
+@pytest.mark.deep
 def test_lists_keep_no_object_readable_that_the_origin_denies(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         expect("the first reads", await statuses(site, "a", "b"), [200, 200])
@@ -46,6 +47,7 @@ def test_a_denial_of_a_read_that_bypasses_the_cache_ends_its_hits_too(tmp_path: 
     play(tmp_path, "shared", script, TTL_S)
 
 
+@pytest.mark.deep
 def test_a_gap_in_a_list_answers_a_read_only_in_an_outage_and_only_if_it_hides_nothing(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         await site.client.must(200, "GET", "/photos?list-type=2")

@@ -24,6 +24,7 @@ from tracegen.amberio.targets.incidents.site import IncidentSite
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("mode", "requests"), [("shared", 8), ("write_through", 15)])
 def test_a_list_that_outlasts_the_ttl_does_not_begin_again(mode: str, requests: int, tmp_path: Path) -> None:
     """An exclusive bucket asks for one name more than its page has, which takes a second response of this store."""
@@ -40,6 +41,7 @@ def test_a_list_that_outlasts_the_ttl_does_not_begin_again(mode: str, requests: 
     play(tmp_path, mode, script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 @pytest.mark.parametrize("earlier_lists", [0, 2])
 def test_a_new_list_shows_a_key_that_is_older_than_the_ttl(mode: str, earlier_lists: int, tmp_path: Path) -> None:
@@ -60,6 +62,7 @@ def test_a_new_list_shows_a_key_that_is_older_than_the_ttl(mode: str, earlier_li
     play(tmp_path, mode, script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mode", "query"),
     [
@@ -78,6 +81,7 @@ def test_a_page_without_a_token_is_within_the_ttl(mode: str, query: str, tmp_pat
     play(tmp_path, mode, script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_warming_continues_its_own_listing_and_no_earlier_one(mode: str, tmp_path: Path) -> None:
     """The first step of the second warming keeps no cursor, as if another node had served it."""
@@ -127,6 +131,7 @@ def test_a_list_shows_an_object_that_is_shipped_and_evicted_between_its_pages(pa
         play(tmp_path, "write_back", script, ttl_s=3600)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 def test_a_page_may_take_minutes_if_the_origin_keeps_responding(mode: str, tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
@@ -138,6 +143,7 @@ def test_a_page_may_take_minutes_if_the_origin_keeps_responding(mode: str, tmp_p
     play(tmp_path, mode, script)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("generations_max", [10_000, 4])
 def test_a_late_page_takes_nothing_away_from_later_reads_and_lists(generations_max: int, tmp_path: Path) -> None:
     """Since the first page, one list has shown a new folder, and a client has written and deleted keys."""
@@ -201,6 +207,7 @@ def test_a_list_by_markers_begins_a_listing_only_when_its_position_has_doubled(t
         assert play(tmp_path, "shared", script, ttl_s=3600) == 1 + 3 + 7 + 8
 
 
+@pytest.mark.deep
 def test_the_trace_counts_the_age_of_a_page_from_the_start_of_its_listing(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> None:
         await site.client.must(200, "GET", "/photos?versions&max-keys=3")
@@ -215,6 +222,7 @@ def test_the_trace_counts_the_age_of_a_page_from_the_start_of_its_listing(tmp_pa
     assert (last["age_ms"] // 1000, last["lifetime_ms"] // 1000) == (90, 960)
 
 
+@pytest.mark.deep
 def test_tokens_continue_a_long_listing_of_the_default_origin(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
         site.origin.route("n1").flaw = "lists_snapshots"

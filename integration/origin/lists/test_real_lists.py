@@ -121,6 +121,7 @@ def test_the_last_page_of_a_list_undoes_no_write_since_the_first(store: Any, nod
     assert (client.get("z/new"), client.get(deleted)) == (b"new", None)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "query",
     ["encoding-type=URL", "version-id-marker=null", "key-marker=a/1&max-keys=2", "prefix=b&max-keys=1", "max-keys=0"],
@@ -143,6 +144,7 @@ def test_an_object_that_the_store_hides_can_be_read_after_a_list(store: Any, nod
     assert all(client.get(key) == key.encode() for key in ("a.versions/k", *written))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("store", ["minio"], indirect=True)
 def test_a_ready_pin_has_a_written_object_that_the_store_hides(store: Any, nodes: Nodes) -> None:
     bucket = attach(nodes, filled(store, ["p/a"]))
@@ -181,6 +183,7 @@ def test_a_prefix_that_an_exclusive_origin_refuses_is_the_clients_error(store: A
     assert names(bucket.clients[0]) == ["a/1"]
 
 
+@pytest.mark.deep
 def test_an_exclusive_bucket_lists_no_folder_that_has_only_delete_markers_at_the_origin(
     store: Any, nodes: Nodes
 ) -> None:
@@ -195,6 +198,7 @@ def test_an_exclusive_bucket_lists_no_folder_that_has_only_delete_markers_at_the
     assert names(bucket.clients[0], Delimiter="/") == ["kept/"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("store", ["moto", "minio"], indirect=True)
 def test_a_store_without_versioning_gets_the_delimiter_of_an_exclusive_bucket(store: Any, nodes: Nodes) -> None:
     bucket = attach(nodes, filled(store, ["a/1", "a/2"]), "write_back")

@@ -54,6 +54,7 @@ def test_a_page_far_from_all_cursors_is_cached(tmp_path: Path) -> None:
     assert list_requests_after_warming(tmp_path, patch.object(overlay, "PAGE_MAX", 4)) == 0
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("method", ["note", "publish"])
 def test_an_error_of_the_index_fails_the_step_so_that_it_is_repeated(method: str, tmp_path: Path) -> None:
     errors, original = [NotReady("the index has no majority")], getattr(Index, method)

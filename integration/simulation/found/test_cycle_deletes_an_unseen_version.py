@@ -1,8 +1,11 @@
+import pytest
+
 from tracegen.amberio.model.steps import Content, Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
 
+@pytest.mark.deep
 def test_the_harness_can_delete_a_version_whose_id_no_response_has_shown() -> None:
     cycle = {"prefix": "cycle", "modes": ["write_through"], "deleted": "a"}
     replay(

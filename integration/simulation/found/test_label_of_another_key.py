@@ -1,8 +1,11 @@
+import pytest
+
 from tracegen.amberio.model.steps import Content, Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
 
+@pytest.mark.deep
 def test_an_object_with_the_label_of_another_key_is_a_conflict_after_many_writes() -> None:
     theirs = {"Body": Content(2, 5), "label_of": "a"}
     replay(

@@ -1,8 +1,11 @@
+import pytest
+
 from tracegen.amberio.model.steps import Content, Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
 
+@pytest.mark.deep
 def test_either_side_can_win_if_a_delete_marker_from_before_the_attachment_hides_an_object() -> None:
     theirs = {"Body": Content(1, 5)}
     replay(

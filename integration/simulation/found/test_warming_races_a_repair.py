@@ -5,6 +5,7 @@ from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("operation", ["GetObject", "ListObjectsV2"])
 def test_a_warmed_key_survives_an_outage_although_a_repair_has_raced_with_the_warming(operation: str) -> None:
     enabled, newest = {"Status": "Enabled"}, {"Objects": [{"Key": "a", "VersionId": Chosen(4, "VersionId")}]}

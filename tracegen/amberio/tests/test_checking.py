@@ -38,6 +38,7 @@ def forged(run: RunPaths, copy: Path, node: str, change: Callable[[Line], object
     return run_paths
 
 
+@pytest.mark.deep
 def test_the_resident_tlc_replays_every_event(run: RunPaths) -> None:
     verdict, reached = check_run(run)
     assert verdict.anomalies == [] and verdict.replay.canary and tlc_cpu_s()

@@ -10,7 +10,7 @@ from tracegen.amberio.cluster.images.requirements import HARNESS_ONLY, of_node, 
 from tracegen.backends.docker.packages import installed_versions
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_node_requires_what_the_server_imports() -> None:
     owners = metadata.packages_distributions()
     modules = grimp.build_graph("impl", include_external_packages=True, cache_dir=None).modules - {"impl"}

@@ -61,6 +61,7 @@ def test_listed_operations_and_a_random_workload_exclude_each_other() -> None:
         parsed('{ client = "a", node = "n1", kind = "list" }', "[workload]\nkeys = 3\ndeadline_s = 1.0\n")
 
 
+@pytest.mark.deep
 def test_listed_operations_run_in_order_at_their_times_and_nodes(tmp_path: Path) -> None:
     story = parsed(
         """
@@ -116,6 +117,7 @@ def test_every_kind_of_operation_can_be_listed_and_passes_on_a_correct_cluster(
     assert check_run(run_paths)[0].anomalies == []
 
 
+@pytest.mark.deep
 def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: Path) -> None:
     story = parsed(
         """
@@ -166,6 +168,7 @@ def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: P
     ]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("between", "generation"), [(17, 1), (25, None)])
 def test_a_late_retry_returns_the_first_result_or_has_an_unknown_outcome(
     between: int, generation: int | None, tmp_path: Path
@@ -183,6 +186,7 @@ def test_a_late_retry_returns_the_first_result_or_has_an_unknown_outcome(
     assert (again.write_id == first.write_id) == (generation == 1)
 
 
+@pytest.mark.deep
 def test_multipart_uploads_old_versions_and_repeated_bodies_are_recorded(tmp_path: Path) -> None:
     story = parsed(
         """

@@ -100,6 +100,7 @@ def test_disks_are_kept_when_asked_to(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.deep
 @pytest.mark.skipif(sys.platform != "linux", reason="the kernel's parent-death signal is Linux's")
 def test_nodes_die_with_a_harness_that_is_killed(tmp_path: Path) -> None:
     script = textwrap.dedent(

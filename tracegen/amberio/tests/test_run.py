@@ -54,6 +54,7 @@ def run_on_stubs(
     )
 
 
+@pytest.mark.deep
 def test_a_run_directory_holds_what_the_checker_reads(tmp_path: Path) -> None:
     report = run_on_stubs(scenario_of(PAUSE), tmp_path / "one")
     root = tmp_path / "one"
@@ -86,6 +87,7 @@ class SlowToRestart(ProcessCluster):
         await super().start_node(node)
 
 
+@pytest.mark.deep
 def test_a_slow_restart_moves_the_next_fault_and_the_end_of_the_load(tmp_path: Path) -> None:
     kill = FaultSpec("kill", at_s=0.0, for_s=0.1, target="n1")
     partition = FaultSpec("partition", at_s=0.2, for_s=0.1, target="n2", how="reset")
@@ -94,12 +96,14 @@ def test_a_slow_restart_moves_the_next_fault_and_the_end_of_the_load(tmp_path: P
     assert report.inadequate == ["n1 left no trace", "n2 left no trace"]
 
 
+@pytest.mark.deep
 def test_a_run_whose_nodes_leave_no_trace_is_not_adequate(tmp_path: Path) -> None:
     report = run_on_stubs(scenario_of(), tmp_path)
     assert not report.adequate
     assert report.inadequate == ["n1 left no trace", "n2 left no trace"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("dies_at", ["load", "reading everything", "waiting until all replicas", "stopping"])
 def test_a_node_that_ends_by_itself_is_a_problem_of_the_run_that_names_it(
     dies_at: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -128,6 +132,7 @@ def test_an_object_that_nobody_can_read_any_more_is_a_problem_of_the_run(
         assert lost in report.problems
 
 
+@pytest.mark.deep
 def test_a_run_has_a_history_only_when_all_else_is_written(tmp_path: Path) -> None:
     """The checker checks no run without a history, so one that was cut off is never accepted."""
     (tmp_path / "run.json").mkdir()
@@ -137,6 +142,7 @@ def test_a_run_has_a_history_only_when_all_else_is_written(tmp_path: Path) -> No
     assert not (tmp_path / "history.ndjson").exists()
 
 
+@pytest.mark.deep
 def test_an_open_loop_keeps_its_rate(tmp_path: Path) -> None:
     workload = LoadShape(clients_per_node=4, keys=4, loop="open", rate_per_s=100.0, mix={"get": 1})
     report = run_on_stubs(scenario_of(workload=workload), tmp_path)

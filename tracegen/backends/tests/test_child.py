@@ -57,6 +57,7 @@ def test_the_death_of_a_child_is_reported_and_the_next_call_gets_a_new_child(
     assert call_in_child(os.getpid) not in (before, os.getpid())
 
 
+@pytest.mark.deep
 def test_a_child_exits_when_its_parent_is_killed() -> None:
     program = (
         "import os, time; from tracegen.backends.child import call_in_child; "

@@ -59,7 +59,7 @@ def test_a_broken_installation_is_no_verdict(script: str, tmp_path: Path) -> Non
     assert ended.returncode == 2 and "half installed" in ended.stderr
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_plugins_exit_is_no_verdict(tmp_path: Path) -> None:
     (tmp_path / "mine.py").write_text(
         "from tracegen.core.system import System\nclass Mine(System):\n    def bound(self, scenario): raise SystemExit"

@@ -130,6 +130,7 @@ def test_an_interrupted_search_keeps_its_findings_and_leaves_no_process(number: 
     assert Path(report()["findings"][0]["test"]).is_file()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("bug", "symptom"),
     [("no-writes", "no write was acknowledged"), ("no-reads", "no read succeeded"), ("exits", "the journal is torn")],
@@ -147,6 +148,7 @@ def test_a_node_that_fails_only_its_final_reads_is_refused() -> None:
     assert result.exit_code == 1 and "findings   not-recovered: a node served no read" in result.stdout, result.output
 
 
+@pytest.mark.deep
 def test_a_late_recovery_is_only_a_note() -> None:
     result = tracegen("run", *SHORT, "--faults=kill", "--set=bug=exits-once")
     assert result.exit_code == 0 and "n1 recovered late" in result.stdout, result.output

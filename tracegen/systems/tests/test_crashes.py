@@ -82,6 +82,7 @@ async def _play(cluster: ProcessCluster, step: str) -> None:
             await _restart_with(cluster, f"trap 'kill -ABRT $$' TERM; {Shell.script}")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("steps", "crashes", "notes"),
     [

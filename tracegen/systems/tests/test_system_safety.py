@@ -72,6 +72,7 @@ def test_an_interruption_is_not_lost_if_a_plugin_returns_at_the_same_moment(monk
         asyncio.run(race())
 
 
+@pytest.mark.deep
 def test_secret_options_are_in_no_report_even_if_errors_quote_them() -> None:
     Path("leaky.py").write_text(f"""{IMPORTS}
 errors = [OSError, Refused]

@@ -121,6 +121,7 @@ def test_a_forgetful_store_is_refused(workload: str, tmp_path: Path) -> None:
     assert checked(Store(workload, forgets=True), tmp_path, clients=1).status == "refused"
 
 
+@pytest.mark.deep
 def test_a_system_that_runs_already_can_be_checked_twice(tmp_path: Path) -> None:
     store = Store("set")
     assert [checked(store, tmp_path / run).status for run in "ab"] == ["accepted", "accepted"]
@@ -138,6 +139,7 @@ def test_a_function_that_never_succeeds_gives_no_verdict(tmp_path: Path) -> None
     assert verdict.reasons[0].startswith("no cas succeeded") and verdict.reasons[0].endswith("unknown command")
 
 
+@pytest.mark.deep
 def test_the_operation_of_a_client_that_hangs_stays_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first, over = threading.Lock(), threading.Event()
 

@@ -83,6 +83,7 @@ class Cut(ToySystem):
     assert ElementTree.parse(Path(verdict["run"], "junit.xml")).find(".//failure") is not None
 
 
+@pytest.mark.deep
 def test_errors_that_no_model_checks_are_counted_in_the_summary() -> None:
     Path("sloppy.py").write_text(f"""{IMPORTS}
 errors = [Refused("HTTP 503"), Refused("HTTP 507"), *(KeyError(f"k{{n}}") for n in range(3))]

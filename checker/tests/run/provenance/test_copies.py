@@ -120,7 +120,7 @@ def test_the_copies_are_not_used_without_a_request_even_if_there_are_no_other_sp
     assert not Path("executed").exists()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_copies_check_a_run_that_the_current_specs_would_refuse(run: Path) -> None:
     forbid_taking()
     Path("spec/marks.py").write_text("raise SystemExit")
@@ -128,7 +128,7 @@ def test_the_copies_check_a_run_that_the_current_specs_would_refuse(run: Path) -
     assert Path("executed").exists()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("option", ["--manifest spec/lock.toml", "--specs current"])
 def test_an_edited_spec_checks_the_run_on_request_and_the_verdict_says_so(run: Path, option: str) -> None:
     forbid_taking()
@@ -184,7 +184,7 @@ def test_copies_are_unpacked_only_up_to_a_limit(run: Path, monkeypatch: pytest.M
         pass
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("manifest", manifests.in_folder(specs()), ids=lambda path: f"{path.parent.name}/{path.stem}")
 def test_the_copies_of_an_installed_manifest_are_complete(manifest: Path, tmp_path: Path) -> None:
     write_run_file(tmp_path, {}, manifest)
@@ -204,7 +204,7 @@ def test_the_copies_of_a_logs_specs_can_replay_a_change_of_members(tmp_path: Pat
         assert chosen.installed != specs()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_record_adds_the_specs_to_a_users_run_only_once(run: Path) -> None:
     (run / "run.json").write_text('{"manifest": "spec/lock.toml", "mine": 1}')
     assert checker("verify run --record").exit_code == 0
@@ -226,7 +226,7 @@ def test_a_verification_without_a_verdict_does_not_overwrite_a_saved_one(run: Pa
     assert "mistyped.jar" in read_verdict(Path(folder, "rechecked/verdict.json")).reasons[0]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_saved_verdict_that_cannot_be_read_is_kept(run: Path) -> None:
     (run / "verdict.json").write_text('{"schema": 1, "verdict": "of another layout"}')
     assert checker("verify run").exit_code == 0

@@ -132,7 +132,7 @@ def test_the_reports_on_an_earlier_run_still_go_where_the_user_asks(run: Path) -
     assert contents(run) == before
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_other_specs_check_the_traces_of_an_earlier_run_but_todays_model_does_not_judge_its_history(run: Path) -> None:
     saved = (unpack("2ea47b6b", run) / "verdict.json").read_bytes()
     manifest = shutil.copytree(specs(), Path("then")) / "register/manifest.toml"

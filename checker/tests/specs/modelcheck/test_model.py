@@ -70,6 +70,7 @@ def run_command(specs: Path, *options: str) -> tuple[int, str]:
     return result.exit_code, " ".join(result.output.split())
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("line", "default", "expected"),
     [
@@ -86,6 +87,7 @@ def test_a_deadlock_is_an_error_unless_it_is_switched_off(
     assert code == expected[0] and expected[1] in output and "TLC 2." in output
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("checks", "code", "expected"),
     [
@@ -111,6 +113,7 @@ def test_without_a_file_of_spec_mutants_the_command_for_one_model_is_suggested(c
     assert code == 2 and "CounterMC.tla --config" in output
 
 
+@pytest.mark.deep
 def test_a_correct_spec_exits_with_0(counter: Write) -> None:
     code, output = run_command(counter())
     assert "model small 4" in output
@@ -125,24 +128,28 @@ def test_a_violated_invariant_exits_with_1_and_shows_the_behaviour(counter: Writ
     assert code == 1
 
 
+@pytest.mark.deep
 def test_a_model_with_another_number_of_states_than_promised_exits_with_1(counter: Write) -> None:
     code, output = run_command(counter(config=CONFIG.replace("states: 4", "states: 5")))
     assert "4 distinct states, but CounterMC.small.cfg promises 5" in output
     assert code == 1
 
 
+@pytest.mark.deep
 def test_a_model_that_promises_no_number_of_states_exits_with_1(counter: Write) -> None:
     code, output = run_command(counter(config=CONFIG.replace("distinct states", "states")))
     assert r"add \* distinct states: 4" in output
     assert code == 1
 
 
+@pytest.mark.deep
 def test_a_spec_mutant_that_is_not_refuted_exits_with_1(counter: Write) -> None:
     code, output = run_command(counter(mutants=MUTANT.replace("x < 5", "x < 2")))
     assert "TLC did not refute it: Small holds in all 3 states" in output
     assert code == 1
 
 
+@pytest.mark.deep
 def test_an_invariant_that_no_spec_mutant_breaks_exits_with_1(counter: Write) -> None:
     code, output = run_command(counter(config=CONFIG + "    NotNegative\n"))
     assert "NotNegative: no spec mutant breaks it" in output
@@ -183,6 +190,7 @@ def test_a_spec_that_does_not_parse_exits_with_2(counter: Write) -> None:
     assert code == 2
 
 
+@pytest.mark.deep
 @pytest.mark.usefixtures("late_tlc")
 @pytest.mark.parametrize("name", ["small", "counts-on"])
 def test_a_search_that_does_not_end_in_time_neither_confirms_a_model_nor_refutes_a_spec_mutant(

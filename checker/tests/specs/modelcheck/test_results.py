@@ -41,6 +41,7 @@ def is_current(specs: Path) -> bool:
     return results.current_run(results.read_runs(specs), "counter", deep) is not None
 
 
+@pytest.mark.deep
 def test_each_model_leaves_a_row_and_the_page_shows_it(specs: Path) -> None:
     assert run_command(specs, "--deep", "--record")[0] == 0
     run, small = results.read_runs(specs)

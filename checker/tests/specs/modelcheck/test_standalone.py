@@ -66,7 +66,7 @@ def test_pluscal_is_translated_in_a_copy_and_its_counterexample_is_reported() ->
     assert sorted(path.name for path in Path().iterdir()) == ["Race.cfg", "Race.tla", "runs"]
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_translation_that_differs_from_its_algorithm_passes_only_if_a_fresh_one_does() -> None:
     stale = "VARIABLES pc, total\nSpec == pc = <<1, 2>> /\\ total = 2 /\\ [][UNCHANGED <<pc, total>>]_pc\n\\* END"
     Path("Race.tla").write_text(ALGORITHM.replace("\\* END", stale).replace('pc[i] = "Done"', "pc[i] = pc[i]"))
@@ -115,15 +115,16 @@ def test_a_model_that_was_not_searched_does_not_pass(body: str, config: str, err
     assert code == 2 and found["M"]["error"].startswith(error), found
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("config", "code", "text"),
     [
         ("SPECIFICATION Spec;\nINVARIANT Late", 2, "Clock.cfg:2: TLC cannot read ';'"),
-        pytest.param("SPECIFICATION Spec PROPERTY Early", 2, "Early is a state predicate", marks=pytest.mark.gate),
-        pytest.param("SPECIFICATION Stuck INVARIANT Early", 2, "no action is enabled", marks=pytest.mark.gate),
-        pytest.param("SPECIFICATION Spec", 2, "checks nothing", marks=pytest.mark.deep),
-        pytest.param("SPECIFICATION Sure", 0, "checked: the assertions", marks=pytest.mark.deep),
-        pytest.param("Late <- Sane SPECIFICATION Spec INVARIANT Late", 0, "Late <- Sane", marks=pytest.mark.deep),
+        ("SPECIFICATION Spec PROPERTY Early", 2, "Early is a state predicate"),
+        ("SPECIFICATION Stuck INVARIANT Early", 2, "no action is enabled"),
+        ("SPECIFICATION Spec", 2, "checks nothing"),
+        ("SPECIFICATION Sure", 0, "checked: the assertions"),
+        ("Late <- Sane SPECIFICATION Spec INVARIANT Late", 0, "Late <- Sane"),
     ],
 )
 def test_a_model_passes_only_for_what_tlc_has_checked(config: str, code: int, text: str) -> None:
@@ -188,9 +189,10 @@ def test_a_slip_in_an_embedded_configuration_is_reported_at_its_line_of_the_modu
     assert result.exit_code == 2 and "Clock.tla:14: expected a keyword" in result.output, result.output
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("keyword", "code"),
-    [pytest.param("INVARIANT", 0, marks=pytest.mark.deep), pytest.param("INVARIENT", 2, marks=pytest.mark.gate)],
+    [("INVARIANT", 0), ("INVARIENT", 2)],
 )
 def test_new_spec_drops_no_invariant_of_a_configuration(keyword: str, code: int) -> None:
     Path("Clock.tla").write_text(CLOCK.replace("hour > 0", "hour < 3"))

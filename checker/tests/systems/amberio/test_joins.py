@@ -14,6 +14,7 @@ def test_a_linearizable_history_that_contradicts_its_run_is_refused(what: str, t
     assert WRONG[what].checker_in(tmp_path)()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("what", RIGHT)
 def test_a_history_that_matches_its_run_is_accepted(what: str, tmp_path: Path) -> None:
     assert RIGHT[what].checker_in(tmp_path)() == []

@@ -123,7 +123,7 @@ def test_unspecified_requests_are_a_limit_of_the_verdict(results: dict[str, LogR
     )
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_no_log_is_accepted_if_the_canary_is(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(replay, "_CANARY", ALLOWED["503"])
     assert "corrupted on purpose" in check_logs([ALLOWED["late"]], tlc.locate(), None)[0].reason

@@ -136,6 +136,7 @@ def test_a_client_of_http_1_0_gets_no_interim_response(http_server: str) -> None
     run_in_idle_time(main())
 
 
+@pytest.mark.deep
 def test_the_time_for_which_a_client_sends_is_no_silence(http_server: str) -> None:
     async def main() -> None:
         sent = request_bytes("PUT", "/a", bytes(UPLOAD_BYTES))
@@ -177,6 +178,7 @@ def test_a_stall_begins_when_the_node_waits_for_the_body_again(http_server: str,
     run_in_idle_time(main())
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("headers", "interims"), [(EXPECT, 2), ({}, 1)], ids=["expect", "plain"])
 def test_a_throttled_upload_is_not_read_ahead_nor_timed_out_and_gets_signs_of_life(
     http_server: str, headers: dict[str, str], interims: int

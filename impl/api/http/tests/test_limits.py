@@ -93,6 +93,7 @@ def test_a_chunked_body_over_its_bound_is_refused_when_it_gets_there(http_server
     run(http_server, scenario, HttpLimits(object_bytes_max=100_000))
 
 
+@pytest.mark.deep
 def test_a_client_sends_no_faster_than_its_body_is_read(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
@@ -205,6 +206,7 @@ def waiting_for_clients(rig: Rig) -> int:
     return sum(each.exchange.waiting_since_s is not None for each in rig.connections if each.exchange)
 
 
+@pytest.mark.deep
 def test_a_slow_reader_is_disconnected_to_admit_a_client_with_fewer_requests(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "huge", bytes(64 * 1024 * 1024))
@@ -287,6 +289,7 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_response(htt
     run_in_idle_time(scenario())
 
 
+@pytest.mark.deep
 def test_bodies_that_wait_to_be_read_have_one_bound_together(http_server: str) -> None:
     clients, body_bytes, read_bytes = 20, 2 * HIGH_BYTES, 256 * 1024
     limits = HttpLimits(unread_bytes_max=HIGH_BYTES)

@@ -114,7 +114,7 @@ def test_a_state_of_the_parser_that_gets_bytes_without_end_ends_the_connection(h
     holds()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @both_servers
 @pytest.mark.parametrize("state", ENDLESS)
 def test_a_state_of_the_parser_that_gets_a_byte_now_and_then_ends_the_connection(http_server: str, state: str) -> None:

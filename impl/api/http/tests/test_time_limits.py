@@ -88,6 +88,7 @@ def test_a_slow_server_does_not_make_the_request_of_a_client_time_out(http_serve
     run(http_server, scenario)
 
 
+@pytest.mark.deep
 def test_a_client_that_does_not_read_its_response_is_cut_off(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "a", bytes(64 * 1024 * 1024))

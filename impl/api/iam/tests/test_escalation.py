@@ -246,7 +246,7 @@ def test_every_action_needs_the_permission_of_its_own_name() -> None:
     asyncio.run(steps())
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("kind", [*GRANTING, *NARROWED])
 def test_a_single_action_escalates_privileges_only_if_its_purpose_is_to_grant_them(kind: str) -> None:
     async def steps() -> None:
@@ -263,7 +263,7 @@ def test_a_single_action_escalates_privileges_only_if_its_purpose_is_to_grant_th
     asyncio.run(steps())
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("kind", GRANTING)
 def test_all_non_granting_actions_together_do_not_escalate_privileges(kind: str) -> None:
     assert (
@@ -277,7 +277,7 @@ def test_a_narrowed_credential_stays_narrow_even_with_all_of_iam_and_sts(kind: s
     assert escalation(kind, [allow(["iam:*", "sts:*"])], 1 if is_small else 2) == ()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("requires_boundary", [True, False])
 def test_an_administrator_who_must_pass_on_its_boundary_stays_within_it(requires_boundary: bool) -> None:
     """IAM User Guide, "Delegating responsibility to others using permissions boundaries"."""

@@ -63,6 +63,7 @@ def headers_of(checksum: Checksum, with_type: bool = False) -> dict[str, str]:
     return named | ({"x-amz-checksum-type": checksum.type.value} if with_type else {})
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("algorithm", "kind"), KINDS)
 def test_an_upload_is_completed_with_the_checksum_that_its_object_has(algorithm: Algorithm, kind: ChecksumType) -> None:
     right = expected(algorithm, kind)

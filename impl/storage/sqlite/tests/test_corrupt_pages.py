@@ -204,6 +204,7 @@ def unreadable() -> Iterator[set[int]]:
     disk.unregister()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("name", "loses"), [("objects", False), ("unshipped", False), ("registers", True)])
 def test_a_page_on_a_bad_sector_is_rewritten(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, unreadable: set[int], name: str, loses: bool
@@ -262,6 +263,7 @@ def corrupt_some_rows(file: Path) -> None:
     flip(file, page - 1, 2000, 0)
 
 
+@pytest.mark.deep
 def test_a_database_that_is_larger_than_a_cache_is_migrated_and_repaired(tmp_path: Path) -> None:
     paths = large_old_database(file := tmp_path / "registers.db")
     database.open_database(file).close()

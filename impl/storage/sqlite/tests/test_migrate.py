@@ -153,7 +153,7 @@ def test_a_migration_preserves_arbitrary_registers(
     shutil.rmtree(directory)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("number", convert.FORMATS)
 @pytest.mark.parametrize("trouble", ["kill", "power cut"])
 def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_finishes(

@@ -28,6 +28,7 @@ def mutated_sources(name: str) -> list[str]:
     ]
 
 
+@pytest.mark.deep
 def test_every_mutant_applies_to_the_current_source() -> None:
     errors = []
     for name in catalogue.names():
@@ -88,6 +89,7 @@ def test_a_change_without_exactly_one_place_is_refused(
         catalogue.changes_of([plant(tmp_path, files, within, find)])
 
 
+@pytest.mark.deep
 def test_mutants_name_targets_and_scenarios_that_exist() -> None:
     for target, scenario in {where for name in catalogue.names() for where in catalogue.find(name).targets.items()}:
         assert cases_of(target, [scenario] if scenario else [])
@@ -144,6 +146,7 @@ def test_a_program_runs_with_the_changes_in_the_modules_that_it_imports(tmp_path
     assert output(("program/__init__.py", "1", "3")) == "3 2 ['a']\n", "nor does one in another module"
 
 
+@pytest.mark.deep
 def test_no_mutant_has_a_syntax_error_or_an_undefined_name(tmp_path: Path) -> None:
     """Such a mutant only crashes, and would count as caught."""
     for name in catalogue.names():

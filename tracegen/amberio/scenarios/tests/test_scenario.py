@@ -24,6 +24,7 @@ def faults_of(text: str) -> list[str]:
     return [line.removeprefix("x.toml: ") for line in str(error.value).splitlines()]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("name", scenarios.names())
 def test_a_scenario_that_comes_with_the_harness_has_the_name_of_its_file_and_loads_long_enough(name: str) -> None:
     found = scenarios.find(name)
@@ -32,6 +33,7 @@ def test_a_scenario_that_comes_with_the_harness_has_the_name_of_its_file_and_loa
     assert all(fault.ends_s <= found.duration_s for fault in found.faults)
 
 
+@pytest.mark.deep
 def test_the_scenarios_together_use_every_nemesis_but_those_for_plugins_and_releases() -> None:
     used = {fault.nemesis for name in scenarios.names() for fault in scenarios.find(name).faults}
     assert used == set(NEMESES) - {*FOR_PLUGINS, *OF_RELEASES}

@@ -33,7 +33,7 @@ from tracegen.amberio.scenarios.scenario import (
 from tracegen.core.nemesis import FaultSpec
 from tracegen.runner.scenario_file import to_toml
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 PATH = Path("x.toml")
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -110,7 +110,6 @@ def scenarios_in(api: str, versioning: str) -> st.SearchStrategy[AmberioScenario
 SCENARIOS = st.one_of(scenarios_in("native", "off"), *(scenarios_in("s3", versioning) for versioning in VERSIONING))
 
 
-@pytest.mark.deep
 @given(SCENARIOS)
 def test_generated_scenarios_survive_a_round_trip_through_a_file(scenario: AmberioScenario) -> None:
     assert read_again(scenario) == scenario

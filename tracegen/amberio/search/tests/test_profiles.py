@@ -14,6 +14,7 @@ from tracegen.runner.scenario_file import to_toml
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("profile", PROFILES)
 def test_a_run_of_a_cluster_is_a_valid_scenario_file_with_few_operations(profile: str) -> None:
     for case in map(Profile(with_profile(profile)).case, (*range(10), *FRESH_SEEDS[-10:])):

@@ -94,6 +94,7 @@ def run_source(source: str, directory: Path) -> None:
     test()
 
 
+@pytest.mark.deep
 def test_each_search_has_a_new_first_seed(fake: FakeRuns, tmp_path: Path) -> None:
     code, report = search(tmp_path, "--minutes=1")
     assert (code, report["findings"]) == (0, [])

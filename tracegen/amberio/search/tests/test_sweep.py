@@ -58,7 +58,7 @@ def script(monkeypatch: pytest.MonkeyPatch) -> Script:
     return set_results
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_unmutated_seeds_have_no_finding_and_leave_only_the_reports(tmp_path: Path) -> None:
     code, text, _ = invoke("--seeds", "1..2", "--jobs", "1", "--runs", str(tmp_path), "--json")
     report = json.loads(text)

@@ -49,6 +49,7 @@ def test_a_missing_volume_is_not_found_through_any_node() -> None:
     replay(Setup(1, 3), *(Step(number, "root", "admin:AttachVolume", volume="data", node="n1") for number in (1, 2, 3)))
 
 
+@pytest.mark.deep
 def test_a_list_of_traces_is_refused_and_not_unavailable_if_tracing_is_off() -> None:
     replay(Setup(1), Step(1, "root", "admin:ListTraces"))
 

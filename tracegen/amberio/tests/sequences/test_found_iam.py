@@ -8,7 +8,7 @@ from tracegen.amberio.model.steps import Chosen, Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 ALL = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 

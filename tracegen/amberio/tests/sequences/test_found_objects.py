@@ -11,6 +11,7 @@ pytestmark = pytest.mark.gate
 UPLOAD = Chosen(2, "UploadId")
 
 
+@pytest.mark.deep
 def test_an_empty_last_part_is_read_as_empty() -> None:
     parts = [
         {"PartNumber": 1, "ETag": '"827ccb0eea8a706c4c34a16891f84e7b"', "ChecksumCRC32": "y/U6HA=="},
@@ -35,6 +36,7 @@ def test_an_empty_last_part_is_read_as_empty() -> None:
     )
 
 
+@pytest.mark.deep
 def test_the_list_of_uploads_shows_their_checksums() -> None:
     replay(
         Setup(1),
@@ -43,6 +45,7 @@ def test_the_list_of_uploads_shows_their_checksums() -> None:
     )
 
 
+@pytest.mark.deep
 def test_the_copy_of_a_part_names_the_version_of_its_source() -> None:
     source = {"Bucket": "photos", "Key": "b"}
     replay(
@@ -56,6 +59,7 @@ def test_the_copy_of_a_part_names_the_version_of_its_source() -> None:
     )
 
 
+@pytest.mark.deep
 def test_the_retry_of_an_encrypted_copy_reports_its_checksum() -> None:
     source = {"Bucket": "photos", "Key": "b"}
     replay(
@@ -75,6 +79,7 @@ def test_the_retry_of_an_encrypted_copy_reports_its_checksum() -> None:
     )
 
 
+@pytest.mark.deep
 def test_a_retried_copy_does_not_name_a_later_version_as_its_source() -> None:
     source = {"Bucket": "photos", "Key": "a"}
     copy = Step(4, "alice", "s3:CopyObject", Bucket="photos", Key="a", CopySource=source, MetadataDirective="REPLACE")
@@ -98,6 +103,7 @@ def test_a_writer_owns_its_object_through_every_api(put: str) -> None:
     )
 
 
+@pytest.mark.deep
 def test_a_native_delete_on_an_etag_needs_the_right_to_read() -> None:
     replay(
         Setup(1),
@@ -108,6 +114,7 @@ def test_a_native_delete_on_an_etag_needs_the_right_to_read() -> None:
     )
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("put", ["s3:PutObject", "native:PutBlob", "s3:UploadPart"])
 def test_the_retry_of_the_write_that_filled_a_quota_succeeds(put: str) -> None:
     part = {"UploadId": UPLOAD, "PartNumber": 1} if put == "s3:UploadPart" else {}
@@ -121,6 +128,7 @@ def test_the_retry_of_the_write_that_filled_a_quota_succeeds(put: str) -> None:
     )
 
 
+@pytest.mark.deep
 def test_a_conditional_copy_may_learn_only_of_a_missing_key_that_its_caller_may_list() -> None:
     only_below_a = {
         **{"Effect": "Deny", "Principal": "*", "Action": "s3:ListBucket", "Resource": ["arn:aws:s3:::photos"]},
@@ -153,6 +161,7 @@ def test_a_conditional_copy_may_learn_only_of_a_missing_key_that_its_caller_may_
     )
 
 
+@pytest.mark.deep
 def test_a_second_permission_may_be_refused_before_something_is_found_missing() -> None:
     denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/a"}
     source, parts = {"Bucket": "photos", "Key": "b"}, {"Parts": [{"PartNumber": 1, "ETag": '"a"'}]}
@@ -175,6 +184,7 @@ def test_a_second_permission_may_be_refused_before_something_is_found_missing() 
     )
 
 
+@pytest.mark.deep
 def test_a_plain_delete_outside_buckets_keeps_numbered_versions_under_a_marker() -> None:
     replay(
         Setup(seed=3, nodes=1, features=()),

@@ -6,9 +6,8 @@ from tracegen.amberio.model.steps import Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
-pytestmark = pytest.mark.gate
 
-
+@pytest.mark.deep
 def test_the_response_to_a_form_says_when_the_object_expires() -> None:
     rule = {"ID": "all", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 1}}
     replay(

@@ -9,6 +9,7 @@ from tracegen.amberio.sequences.run import replay
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_a_retry_gets_the_id_of_the_data_filter_that_was_created() -> None:
     body = {"principals": ["bob"], "excluded-columns": ["region"], "row-filter": ""}
     replay(
@@ -21,6 +22,7 @@ def test_a_retry_gets_the_id_of_the_data_filter_that_was_created() -> None:
     )
 
 
+@pytest.mark.deep
 def test_the_url_of_a_shared_file_is_refused_once_its_master_key_is_removed() -> None:
     replay(
         Setup(1, features=("key_rotation",)),
@@ -48,6 +50,7 @@ def test_a_warehouse_is_restored_only_to_a_time_that_had_the_files_of_its_tables
     )
 
 
+@pytest.mark.deep
 def test_the_model_expects_the_refusals_that_protect_filters_and_denials() -> None:
     owner = {"role": "NamespaceOwner", "principals": ["bob"]}
     denial = {"Effect": "Deny", "Principal": {"AWS": "bob"}, "Action": ["iceberg:Drop*"], "Resource": "*"}

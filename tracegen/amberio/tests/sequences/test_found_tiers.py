@@ -48,6 +48,7 @@ def test_a_recovered_cluster_knows_that_it_has_buckets_in_a_log() -> None:
     )
 
 
+@pytest.mark.deep
 def test_a_grpc_client_can_make_a_follower_catch_up() -> None:
     operations = enumerate(6 * ("s3:PutObject", "grpc:HeadObject", "s3:DeleteObject", "grpc:HeadObject"), start=2)
     replay(
@@ -57,6 +58,7 @@ def test_a_grpc_client_can_make_a_follower_catch_up() -> None:
     )
 
 
+@pytest.mark.deep
 def test_a_streamed_copy_into_a_shared_bucket_gets_the_requested_checksum() -> None:
     source = {"Bucket": "photos", "Key": "a"}
     replay(
@@ -159,6 +161,7 @@ def test_a_transfer_does_not_overflow_the_queue_of_a_null_version() -> None:
     )
 
 
+@pytest.mark.deep
 def test_the_model_allows_a_key_to_stay_absent_after_its_prefix_is_evicted() -> None:
     replay(
         Setup(1, 1, ("origins",)),
@@ -214,6 +217,7 @@ def test_an_administrator_who_may_not_list_a_bucket_is_told_that_a_key_is_missin
     )
 
 
+@pytest.mark.deep
 def test_a_cached_list_may_lack_the_kind_of_checksum_of_an_object_that_only_a_get_has_shown() -> None:
     replay(
         Setup(seed=1, nodes=1, features=("origins",)),

@@ -17,6 +17,7 @@ from tracegen.amberio.targets.incidents import run
 from tracegen.amberio.targets.incidents.site import Incident, IncidentSite
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("rank", [0, 2], ids=["at the node that ships", "at another replica"])
 def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(
     rank: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -34,6 +34,7 @@ def test_a_service_follows_every_behaviour_of_its_spec(spec: str) -> None:
     assert mismatches(spec, walk(spec, BEHAVIOURS_OF.get(spec, BEHAVIOURS), 1)) == []
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("spec", SERVICES)
 def test_the_walks_have_a_step_for_every_action_of_their_spec(spec: str) -> None:
     module = module_of(spec)
@@ -43,6 +44,7 @@ def test_the_walks_have_a_step_for_every_action_of_their_spec(spec: str) -> None
     assert len(actions) > 1 and actions - step_names(spec) == LEFT_OUT.get(spec, set())
 
 
+@pytest.mark.deep
 def test_each_service_has_a_mutant_that_its_behaviours_catch() -> None:
     assert {catalogue.find(name).targets["behaviours"] for name in catalogue.names("behaviours")} >= set(SERVICES)
 

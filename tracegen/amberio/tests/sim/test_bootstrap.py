@@ -10,8 +10,9 @@ from tracegen.amberio.scenarios import scenario as scenarios
 from tracegen.amberio.targets import simulator
 from tracegen.core.run_paths import RunPaths
 
+pytestmark = pytest.mark.deep
 
-@pytest.mark.deep
+
 def test_nodes_not_informed_that_their_disks_are_new_ask_each_other_and_serve(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -66,6 +66,7 @@ def test_a_write_quorum_always_holds_a_majority(seed: int) -> None:
     assert shape.min_write_replicas <= shape.factor
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("nemesis", ["bit_rot", "bad_sectors"])
 def test_parts_are_damaged_only_where_there_are_two_copies_of_them(nemesis: str) -> None:
     damaged = [drawn for drawn in map(draw, MANY) if any(fault.nemesis == nemesis for fault in drawn.faults)]
@@ -96,6 +97,7 @@ def test_drawing_an_origin_adds_only_the_origin_and_valid_origin_faults(seed: in
     assert all(0 < fault.at_s < fault.ends_s < drawn.duration_s for fault in drawn.faults)
 
 
+@pytest.mark.deep
 def test_a_thousand_seeds_cover_the_faults_operations_and_cluster_shapes() -> None:
     drawn = [draw(seed) for seed in MANY]
     every = {*OF_NODES, *OF_LINKS, *base.OF_ORIGINS, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}

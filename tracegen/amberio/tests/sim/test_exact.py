@@ -11,8 +11,6 @@ from tracegen.amberio.targets.simulator import simulate
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 
-pytestmark = pytest.mark.gate
-
 LOAD = LoadShape(
     clients_per_node=3, think_ms=2, keys=4, retries=0, roam=0.5, deadline_s=0.3, mix={"put": 4, "delete": 1}
 )
@@ -32,7 +30,8 @@ def of_every_kind(seed: int, root: Path) -> RunPaths:
     return run_paths
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (2, 3, 4))])
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", [1, 2, 3, 4])
 def test_a_write_that_was_not_sent_is_in_no_trace(seed: int, tmp_path: Path) -> None:
     run_paths = of_every_kind(seed, tmp_path)
     history = read_fields(run_paths.root)

@@ -76,6 +76,7 @@ async def complete_a_lap(disk: VolumeDevice) -> None:
     await asyncio.sleep(QUIET_S)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("nodes", "size_bytes"), [(1, 4 * KIB), (3, 64 * KIB), (5, 4 * KIB)])
 def test_a_flush_is_one_round_and_one_commit_of_each_replica(nodes: int, size_bytes: int, tmp_path: Path) -> None:
     async def use(cluster: Operated, disks: list[VolumeDevice]) -> None:

@@ -33,6 +33,7 @@ def test_drawn_advanced_settings_are_valid(seed: int) -> None:
     assert draw_advanced(seed, is_small=False, has_few_keys=False) == ADVANCED_DEFAULTS
 
 
+@pytest.mark.deep
 def test_with_small_limits_a_small_body_has_several_parts(tmp_path: Path) -> None:
     seed = next(
         seed for seed in count() if draw_advanced(seed, is_small=True, has_few_keys=False).part_bytes < PART_BYTES

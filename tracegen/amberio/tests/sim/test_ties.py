@@ -76,6 +76,7 @@ def test_every_module_is_replayed_or_driven() -> None:
     assert sorted(name for name in untied if not is_about_other_modules(name)) == []
 
 
+@pytest.mark.deep
 def test_a_module_that_is_only_extended_does_not_count() -> None:
     assert {"Lists", "Register", "Healing"} & driven_by("lists") == {"Lists", "Register"}
 

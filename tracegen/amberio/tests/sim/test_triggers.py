@@ -17,6 +17,8 @@ from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.report import read_faults
 
+pytestmark = pytest.mark.deep
+
 
 def events_with(fault: FaultSpec, paths: RunPaths) -> list[Any]:
     """Simulate a short run with one fault, and return the events of the kind that it waits for."""
@@ -38,7 +40,6 @@ def test_a_rival_writes_the_path_of_an_event_through_another_node(tmp_path: Path
     assert rivals and all(shippers[each.path, each.invoke_us // 1000] != each.node for each in rivals)
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("mutant", ["finalizing-since", "finalize-clock-not-restarted", "oldest-of-group-wins"])
 def test_rivals_find_a_bug_that_the_same_load_misses_without_them(mutant: str, tmp_path: Path) -> None:
     usual = scenarios.find("rivals-at-events")

@@ -38,9 +38,9 @@ def test_scenarios_know_the_cluster_version_of_this_release() -> None:
     assert CLUSTER_VERSION == CURRENT
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("engine", ["sqlite", "files"])
 @pytest.mark.parametrize("victim", ["n1", "n2"])
-@pytest.mark.gate
 @pytest.mark.parametrize("after_ms", range(2, 32, 2))
 def test_after_a_power_cut_at_any_moment_of_finalizing_all_nodes_have_the_same_version(
     after_ms: int, victim: str, engine: str, tmp_path: Path

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import select
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +10,7 @@ import pytest
 
 from checker.history.model import check_history
 from checker.operations import History, Outcome
+from checker.tests.processes import ends_within, is_running
 from tracegen.core.errors import HarnessError
 from tracegen.systems.application.clients import Bucket, open_application
 from tracegen.systems.application.models import MODELS, Call, Reply
@@ -163,6 +163,7 @@ asyncio.run(run(pathlib.Path(sys.argv[1])))
 """
 
 
+@pytest.mark.deep
 def test_a_clients_background_process_ends_when_the_harness_is_killed(tmp_path: Path) -> None:
     command = [
         sys.executable,
@@ -173,9 +174,10 @@ def test_a_clients_background_process_ends_when_the_harness_is_killed(tmp_path: 
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment) as harness:
         assert harness.stdout
-        with os.fdopen(os.pidfd_open(int(harness.stdout.readline()))) as background:
-            harness.kill()
-            assert select.select([background], [], [], HANG_S)[0]
+        background = int(harness.stdout.readline())
+        assert is_running(background)
+        harness.kill()
+        assert ends_within(background, HANG_S)
 
 
 def test_an_option_that_names_a_dependency_replaces_its_pin(tmp_path: Path) -> None:

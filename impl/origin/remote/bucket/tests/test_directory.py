@@ -134,7 +134,7 @@ def states(steps: int) -> dict[str, bytes | None]:
     return found
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_crash_at_any_call_leaves_objects_whole_and_nothing_else() -> None:
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:  # only a process without threads can fork safely
         pool.submit(crash_at_each_call).result()
@@ -232,6 +232,7 @@ def test_concurrent_conditional_puts_lose_no_update(tmp_path: Path) -> None:
     assert leftovers(tmp_path) == []
 
 
+@pytest.mark.deep
 def test_readers_see_one_object_or_the_other_while_it_is_replaced_and_deleted(tmp_path: Path) -> None:
     tree = opened(tmp_path)
     bodies = [(letter * 100, letter * 50) for letter in (b"x", b"y")]

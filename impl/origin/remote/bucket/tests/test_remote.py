@@ -71,6 +71,7 @@ def test_a_body_is_not_read_further_than_it_is_uploaded() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", (PARTS_MAX, PARTS_MAX + 1, 3 * PARTS_MAX, 3 * PARTS_MAX + 1))
 def test_a_huge_body_has_larger_parts_if_its_size_is_known(size_bytes: int) -> None:
     async def scenario() -> None:
