@@ -38,7 +38,7 @@ lint: .venv/.ready  ## check style, imports and types
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports --no-cache
-	$(BIN)/mypy
+	$(BIN)/mypy --num-workers $(JOBS)
 
 gate: .venv/.ready  ## run all that a merge must pass (needs root); AREA=origins: one area of ci/areas.toml
 	$(BIN)/python -m ci.gate --reports "$(or $(REPORTS),build/gate)" --area "$(AREA)"
@@ -75,7 +75,7 @@ clean:  ## remove generated files, except runs/
 test-newcomer: .venv/.ready  ## run `make demo` and `make test` as an ordinary user without a compiler (needs root)
 	$(BIN)/python -m ci.newcomer $(OPTIONS)
 
-test-gate: .venv/.ready  ## the slower tests of the gate: incidents, the corpus of seeds, models, real nodes, containers, clients
+test-gate: .venv/.ready  ## the slower tests of the gate: incidents, the corpus of seeds, models, real nodes, clients
 	$(PYTEST) --suite gate --durations 10 --numprocesses $$(($(JOBS) * 3 / 2))  # these tests wait for nodes a third of the time
 
 test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part

@@ -1,11 +1,11 @@
 """The pytest plug-in that divides the tests into three suites. The Makefile has a target for each.
 
     --suite test   the tests without any of the marks below
-    --suite gate   what a merge needs beyond that: `gate`, `containers` and `clients`
+    --suite gate   what a merge needs beyond that: `gate` and `clients`
     --suite deep   every test, at its full size
 
-The mark `deep` keeps a test out of the first two. Without --suite, pytest runs all tests in the files or with the marks
-that it is given, or else the suite `test`.
+The marks `deep` and `containers` keep a test out of the first two. Without --suite, pytest runs all tests in the files
+or with the marks that it is given, or else the suite `test`.
 
 Only its marks decide to which suite a test belongs. No test is repeated, and none is left out for lack of time. In
 `gate` and `deep`, a skipped test counts as failed. So does an expected failure, unless it is strict and its reason is a
@@ -28,7 +28,7 @@ from ci.areas import BUDGETS, area_of
 
 MARKS: Final = {
     "gate": "too slow for `make test`, or needs root or a program that pip does not install",
-    "containers": "in the gate; needs a Docker engine",
+    "containers": "only in `make test-deep`; needs a Docker engine",
     "clients": "in the gate; runs third-party clients",
     "deep": "only in `make test-deep`",
 }
@@ -76,17 +76,20 @@ def is_small(pytestconfig: pytest.Config) -> bool:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if config.option.area and collection_path.match("test_*.py"):
-        return area_of(str(collection_path.relative_to(config.rootpath))) != config.option.area or None
-    return None
+    """Skip the modules of other areas and shards, because importing every test module takes most of a minute."""
+    is_sharded_by_module = _is_small(config) and _shard(config) != (1, 1)
+    if not (collection_path.match("test_*.py") and (config.option.area or is_sharded_by_module)):
+        return None
+    module = str(collection_path.relative_to(config.rootpath))
+    is_in_area = config.option.area in (None, area_of(module))
+    return not is_in_area or (is_sharded_by_module and not _is_in_shard(config, module)) or None
 
 
 @pytest.hookimpl(tryfirst=True)  # before -k and -m, so that they do not change the shards
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
-    suite, (shard, shards) = config.option.suite, _shard(config)
-    chosen = {item for item in items if suite in (None, "deep", _first_suite(item))}
+    chosen = {item for item in items if config.option.suite in (None, "deep", _first_suite(item))}
     cases = Counter(item.function for item in chosen)
-    _keep(config, items, {item for item in chosen if _hash(_unit(item, cases[item.function])) % shards == shard - 1})
+    _keep(config, items, {item for item in chosen if _is_in_shard(config, _unit(item, cases[item.function]))})
     items.sort(key=lambda item: not item.nodeid.startswith(LONGEST_MODULES))
     for test in {item.function for item in items} if _is_small(config) else ():
         # A profile cannot override a test's own number of examples, and there is no public way to do so.
@@ -161,15 +164,22 @@ def _is_small(config: pytest.Config) -> bool:
 
 def _first_suite(item: pytest.Item) -> str:
     marks = {mark.name for mark in item.iter_markers()} & MARKS.keys()
-    return "deep" if "deep" in marks else "gate" if marks else "test"
+    return "deep" if marks & {"deep", "containers"} else "gate" if marks else "test"
 
 
 def _unit(item: pytest.Function, cases: int) -> str:
     """Return the name whose hash selects a test's shard: its module, or its own id if it has many `cases`.
 
-    A module stays in one shard because its tests share clusters. A test with many cases is spread over all shards.
+    A module stays in one shard because its tests share clusters. A test with many cases is spread over all shards,
+    except in the small suites, where each case is quick.
     """
-    return item.nodeid if cases > CASES_IN_ONE_SHARD_MAX else item.nodeid.partition("::")[0]
+    is_spread = cases > CASES_IN_ONE_SHARD_MAX and not _is_small(item.config)
+    return item.nodeid if is_spread else item.nodeid.partition("::")[0]
+
+
+def _is_in_shard(config: pytest.Config, unit: str) -> bool:
+    shard, shards = _shard(config)
+    return int.from_bytes(hashlib.sha256(unit.encode()).digest()) % shards == shard - 1
 
 
 def _keep(config: pytest.Config, items: list[pytest.Function], chosen: set[pytest.Function]) -> None:
@@ -215,7 +225,3 @@ def _git(config: pytest.Config, *arguments: str) -> str:
         return subprocess.run(["git", *arguments], cwd=config.rootpath, capture_output=True, text=True).stdout
     except FileNotFoundError:
         return ""
-
-
-def _hash(text: str) -> int:
-    return int.from_bytes(hashlib.sha256(text.encode()).digest())

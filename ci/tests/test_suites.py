@@ -178,6 +178,15 @@ def test_the_shards_run_each_test_once(run: Run) -> None:
 
 
 @pytest.mark.deep
+def test_the_shards_of_a_small_suite_import_each_module_once(run: Run, tmp_path: Path) -> None:
+    for number in range(8):
+        (tmp_path / f"test_{number}.py").write_text(f"{HEAD}\nnote('module-{number}')\n{MANY_CASES}")
+    first, second = (run("", "--suite=test", f"--shard={shard}/2")[1] for shard in (1, 2))
+    once = {f"module-{number}": 1 for number in range(8)}
+    assert first and second and first + second == once | {str(case): 8 for case in range(40)}
+
+
+@pytest.mark.deep
 @pytest.mark.parametrize("passes", [True, False])
 def test_a_resumed_run_keeps_each_first_result_until_the_sources_change(run: Run, passes: bool) -> None:
     tests, options = INTERRUPTED.format(passes), ("--suite=deep", "--journal=journal")

@@ -66,7 +66,7 @@ def test_an_upgrade_keeps_the_earlier_traces_and_raises_no_alert(commit: str, ha
     assert earlier and all(moved[name].startswith(content) for name, content in earlier.items())
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_an_exported_run_records_its_specs_and_a_later_trace_stops_its_node(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, trace=True, preset=ADMINISTERED)) as nodes:
         work(nodes, "a")

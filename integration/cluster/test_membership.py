@@ -96,6 +96,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         assert nodes.amberio("cluster", "heal", "--json", at="n5").json.keys() == {"n4", "n5", "n6"}
 
 
+@pytest.mark.deep
 def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_node(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 3, preset=presets.ADMINISTERED, trace=True, replication={"total_slots": 8})) as nodes:
         fill(nodes)

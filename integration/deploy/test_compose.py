@@ -155,7 +155,6 @@ def test_the_files_that_a_composition_mounts_are_right(file: str) -> None:
             assert float(service["stop_grace_period"].removesuffix("s")) > stop_s
 
 
-@pytest.mark.deep
 @pytest.mark.containers
 @pytest.mark.parametrize(
     "file", [pytest.param(file, marks=pytest.mark.deep if len(nodes_of(file)) > 1 else ()) for file in FILES]

@@ -13,7 +13,7 @@ from integration.deploy.containers import IMAGE_USER, Containers
 from integration.deploy.features import FEATURES, KEY, PRESET
 from integration.support.cluster import Nodes, running, wait_until
 
-pytestmark = [pytest.mark.containers, pytest.mark.deep]
+pytestmark = pytest.mark.containers
 
 
 @pytest.fixture(scope="module")

@@ -99,7 +99,6 @@ def machine(directory: Path) -> Iterator[Callable[[str], str]]:
             engine.remove(client, label.run)
 
 
-@pytest.mark.deep
 @pytest.mark.containers
 def test_a_node_that_is_installed_by_the_manual_works_under_systemd(tmp_path: Path) -> None:
     more = {

@@ -27,7 +27,6 @@ def in_containers(root: Path, mutant: str = "", **changes: Any) -> Verdict:
     return asyncio.run(run(system, replace(scenario, **changes), RunPaths(root), backend="docker"))
 
 
-@pytest.mark.deep
 @pytest.mark.containers
 def test_logged_objects_stay_linearizable_while_the_logs_leader_is_killed_and_partitioned(tmp_path: Path) -> None:
     verdict = in_containers(tmp_path)

@@ -112,7 +112,7 @@ def test_an_object_is_shipped_although_the_origins_response_is_lost(moto: Moto, 
     lost: list[str] = []
 
     def lose_one(environ: dict[str, Any]) -> moto_server.Fault | None:
-        if environ["REQUEST_METHOD"] == "PUT" and not lost:
+        if environ["REQUEST_METHOD"] == "PUT" and environ["PATH_INFO"].endswith("/lost-answer") and not lost:
             lost.append(environ["PATH_INFO"])
             return "lose"
         return None
@@ -128,7 +128,7 @@ def test_an_object_is_shipped_although_the_origins_response_is_lost(moto: Moto, 
 
 
 def test_parts_that_no_replica_has_come_from_the_origin_once_and_stay(moto: Moto, through: TieredNodes) -> None:
-    """Concurrent range reads share one fetch from the origin."""
+    """Concurrent range reads share one fetch from the origin, which new nodes may still be probing."""
     assert through.ask("n1", "PUT", blob("evicted"), LARGE).status == 201
     through.wait_until_replicated("evicted")
     for node in through.names:
@@ -144,11 +144,11 @@ def test_parts_that_no_replica_has_come_from_the_origin_once_and_stay(moto: Moto
             )
         )
     assert [reply.body for reply in replies] == [LARGE[at : at + 100] for at in range(0, 8000, 1000)]
-    assert sum(request.startswith("GET") for request in moto.seen) == 1
+    assert sum(request.startswith("GET") and "/evicted?" in request for request in moto.seen) == 1
     assert_moved(through.scrape(), metrics.FETCHES_SHARED)
     moto.reset()
     assert through.ask("n1", "GET", blob("evicted")).body == LARGE
-    assert moto.seen == []
+    assert [request for request in moto.seen if "/evicted?" in request] == []
 
 
 @pytest.mark.deep

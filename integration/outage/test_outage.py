@@ -20,7 +20,7 @@ from tracegen.amberio.cluster.origin.s3 import BUCKET, KEY
 from tracegen.amberio.tests.images import need_engine
 from tracegen.core.run_paths import RunPaths
 
-pytestmark = [pytest.mark.containers, pytest.mark.deep]
+pytestmark = pytest.mark.containers
 CASES: Final = [
     pytest.param(("moto", "refuses"), id="moto-refuses"),
     pytest.param(("moto", "silent"), id="moto-silent"),

@@ -134,6 +134,7 @@ def test_a_run_of_another_installation_is_verified(shell: Shell, tmp_path: Path)
     shell("checker verify run; test -s run/report.html")
 
 
+@pytest.mark.deep
 def test_quickstart_serves_the_console_and_passes_the_s3_check(venv: Path, shell: Shell, tmp_path: Path) -> None:
     (port,) = free_ports(1)
     arguments = ("quickstart", str(tmp_path / "data"), "--port", str(port))

@@ -150,7 +150,6 @@ def cloud() -> Iterator[BucketClient]:
         yield origin
 
 
-@pytest.mark.deep
 @pytest.mark.containers
 def test_each_client_finds_its_data_after_all_disks_are_destroyed(
     cloud: BucketClient, tmp_path: Path, is_small: bool

@@ -15,11 +15,11 @@ SLOW: Final = {
     *("archived-stripe-is-lost", "changes-wait", "checkpoint-is-kept-whole", "checkpoint-moves", "clients-never-pause"),
     *("disks-change-in-a-cluster", "evicted-body-is-tagged", "flush-meets-a-shipment", "key-outlasts-checkpoint"),
     *("lost-stripe-stops-a-move", "new-checkpoint-is-recovered", "nothing-leaks-with-an-origin"),
-    *("nothing-leaks-with-stripes", "objects-are-left", "only-row-of-a-stripe-is-corrupt", "operators-race"),
-    *("origin-is-indexed", "origin-is-moved", "outdated-checkpoint-is-replaced", "settings-are-saved"),
-    *("slots-move-between-disks", "tables-are-written-through", "tables-have-their-files", "tombstones-are-evicted"),
-    *("two-of-six-disks-are-lost", "upload-is-left-open", "versions-arrive-in-order", "versions-follow-their-bucket"),
-    *("volumes-come-back", "write-back-states-its-time", "write-races-with-expiry"),
+    *("nothing-leaks-with-stripes", "objects-are-left", "objects-are-renamed", "only-row-of-a-stripe-is-corrupt"),
+    *("operators-race", "origin-is-indexed", "origin-is-moved", "outdated-checkpoint-is-replaced"),
+    *("settings-are-saved", "slots-move-between-disks", "tables-are-written-through", "tables-have-their-files"),
+    *("tombstones-are-evicted", "two-of-six-disks-are-lost", "upload-is-left-open", "versions-arrive-in-order"),
+    *("versions-follow-their-bucket", "volumes-come-back", "write-back-states-its-time", "write-races-with-expiry"),
 }
 MARKS: Final = dict.fromkeys(QUICK, ()) | dict.fromkeys(SLOW, (pytest.mark.deep,))
 

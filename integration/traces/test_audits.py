@@ -175,7 +175,7 @@ RUNS: Final[Mapping[str, Sequence[Run]]] = {
     "upgrade/manifest": [simulated("cluster", "finalize-under-faults")],
     "volume/manifest": [simulated("volumes", seed=3)],
 }
-IN_GATE: Final = ("cache/pages", "logtiering/recovery")
+IN_GATE: Final = ("cache/pages",)
 session: Final = cache(Session)
 
 

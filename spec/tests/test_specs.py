@@ -70,7 +70,7 @@ def test_every_invariant_has_a_spec_mutant_that_breaks_it(spec: str) -> None:
     assert SUITES[spec].unbroken() == []
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize("spec", sorted(SUITES.keys() - {"membership", "striping"}))
 def test_every_check_of_a_model_belongs_to_a_theorem(spec: str) -> None:
     """Type invariants are exempt, and so are the checks that a model takes only steps of the protocol."""

@@ -59,6 +59,7 @@ def test_a_run_without_a_required_action_gets_no_verdict(tmp_path: Path) -> None
     assert "C.Rest is not among" in misspelt
 
 
+@pytest.mark.deep
 def test_an_action_that_later_events_may_take_is_not_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(actions_taken, "EVENTS_MAX", 2)
     verdict = verdict_of(tmp_path, r"Down \/ Up", spec=", check_next = false")

@@ -1,8 +1,11 @@
+import pytest
+
 from tracegen.amberio.model.steps import Content, Step
 from tracegen.amberio.sequences.features import Setup
 from tracegen.amberio.sequences.run import replay
 
 
+@pytest.mark.deep
 def test_a_deletion_at_the_origin_can_be_taken_if_the_older_versions_have_left_the_head() -> None:
     replay(
         Setup(seed=610533166, nodes=1, features=("versioning", "small_limits", "exclusive_origins", "foreign_writers")),

@@ -18,7 +18,7 @@ from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
 
-pytestmark = [pytest.mark.containers, pytest.mark.deep]
+pytestmark = pytest.mark.containers
 
 RUNS = int(os.environ.get("CONTAINER_RUNS", "3"))
 KINDS = (

@@ -23,7 +23,7 @@ from tracegen.faults.inject import inject
 from tracegen.faults.schedule import PlannedFault, links
 from tracegen.runner.backends import cluster_on
 
-pytestmark = [pytest.mark.containers, pytest.mark.deep]
+pytestmark = pytest.mark.containers
 
 SHAPE = ClusterShape(3, 3, 2)
 CALM_S = 5.0

@@ -50,7 +50,6 @@ def test_a_run_with_a_partition_a_kill_and_an_origin_is_accepted_and_leaves_noth
     assert left_by(connect(), harness=RunLabel().harness).count == 0
 
 
-@pytest.mark.deep
 def test_shared_buckets_keep_their_promises_beside_a_foreign_writer_and_under_faults(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     asyncio.run(execute_on("docker", scenarios.find("shared-origin"), 1, run_paths))
@@ -84,7 +83,6 @@ def _serves(run: Path) -> bool:
     return any((run / "traces").glob("*.ndjson")) if run.is_dir() else False
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM], ids=lambda number: number.name)
 def test_a_killed_or_interrupted_harness_leaves_nothing_in_docker(
     started: tuple[subprocess.Popen[str], str], number: signal.Signals

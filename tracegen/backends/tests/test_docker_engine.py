@@ -11,7 +11,7 @@ from tracegen.backends.docker.network import make_network
 from tracegen.backends.tests.engine import need_docker
 from tracegen.cli.main import app
 
-pytestmark = [pytest.mark.containers, pytest.mark.deep]
+pytestmark = pytest.mark.containers
 
 DEAD = "999999999:1"
 
