@@ -162,6 +162,15 @@ def a_floor_rises_to_the_reported_promises(trace: HealingBuilder) -> TraceBuilde
     return trace
 
 
+def a_prepare_arrives_after_its_sender_has_lost_its_disk(trace: HealingBuilder) -> TraceBuilder:
+    trace.read_of_nothing()
+    prepare = trace.add(LOST, "Prepare", ballot=[LATE_ROUND, LOST], **group())
+    trace.lose()
+    trace.promise(prepare, ["n1"])
+    trace.report("n1")
+    return trace
+
+
 _VALID: Final = (
     a_new_disk_is_empty,
     a_head_is_taken_over_and_proposed_again,
@@ -169,4 +178,5 @@ _VALID: Final = (
     only_a_promise_is_taken_over,
     write_ids_are_forgotten_with_the_tombstone,
     a_floor_rises_to_the_reported_promises,
+    a_prepare_arrives_after_its_sender_has_lost_its_disk,
 )

@@ -139,6 +139,25 @@ def scripted_former_origin(folder: Path) -> Path:
     return folder
 
 
+def scripted_revalidation(folder: Path) -> Path:
+    """Write a log in which a hit depends on the time of the latest miss. In a short run, any time would do."""
+    common = {"node": "n1", "key": "k", "term": 1, "replicas": ["n1"], "object": "a", "headers": "*", "client": 1}
+    exchange = ("Begin", "Route", "Note", "Dispatch", "Ask", "Route", "Publish", "Store")
+    misses = ({"request": f"miss-{at_ms}", "max_age_ms": 0, "at_ms": at_ms, "installs": True} for at_ms in (0, 5000))
+    hit = {"request": "hit", "max_age_ms": 1000, "at_ms": 5500, "is_list": False, "may_be_stale": False}
+    events = [
+        {"event": "SetTtl", "ttl_ms": 1000, "serves_stale": False},
+        *(miss | {"event": each} for miss in misses for each in exchange),
+        *(hit | {"event": each} for each in ("Begin", "Route", "Read", "Answer")),
+    ]
+    kinds = tomllib.loads((specs() / "cache/manifest.toml").read_text())["event"]
+    with (log := folder / "cache.ndjson").open("w") as file:
+        for event in (common | each for each in events):
+            own = {"event", "node", "key", *kinds[event["event"]]["fields"]}  # any other field would be a gap
+            print(json.dumps({name: value for name, value in event.items() if name in own}), file=file)
+    return log
+
+
 def beginning(whole: Run, name: str, lines: int) -> Run:
     """Return the first lines of one log of a run, for a spec whose replay is slow."""
 
@@ -151,7 +170,10 @@ def beginning(whole: Run, name: str, lines: int) -> Run:
 
 
 RUNS: Final[Mapping[str, Sequence[Run]]] = {
-    "cache/manifest": [beginning(simulated("cluster:cache", "shared-origin"), "cache.ndjson", 1500)],
+    "cache/manifest": [
+        scripted_revalidation,
+        beginning(simulated("cluster:cache", "shared-origin"), "cache.ndjson", 1500),
+    ],
     "cache/pages": incidents("import-is-read-in-ranges"),
     "handover/manifest": incidents("slots-move-between-disks"),
     "logtiering/manifest": [scripted_log_tier, beginning(simulated("log-tier", seed=5), "log.ndjson", 1000)],
