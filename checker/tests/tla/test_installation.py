@@ -43,7 +43,7 @@ class Releases:
         file.write_text(json.dumps({"tag_name": Path(release).name, "assets": [asset], "body": notes}))
 
     def install(self, *options: str) -> tuple[int, str]:
-        return checker("tlc", "install", "--api-url", self.url, *options)
+        return checker("tlc", "install", *(() if "--api-url" in options else ("--api-url", self.url)), *options)
 
     def lock(self, place: str, *options: str) -> tuple[int, str]:
         return checker("tlc", "lock", place, "--api-url", self.url, *options)
