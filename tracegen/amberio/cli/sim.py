@@ -109,7 +109,7 @@ def sim_command(
 
 
 def _on_mutant(report: SearchReport, as_json: bool) -> Verdict:
-    """Print whether a run has caught the mutant, and return a verdict that is accepted only if one has."""
+    """Print whether the mutant was caught. The returned verdict is "accepted" only if some run caught it."""
     reasons = list(report.verdict().reasons)
     if reasons:
         return Verdict(run="sim", checks=[Check("mutant", reasons=reasons)])
