@@ -12,6 +12,7 @@ ONLINE = CACHED | {"is_origin_reachable": True}
 STALE = {"is_stale": True, "may_be_stale": True}
 SOME = {"etag": SOME_OBJECT}
 BRIEFLY = {"ttl_us": 15}
+HIDING = {"may_hide_keys": True}
 
 
 def at(time_us: int, function: str, access: object, outcome: Outcome = "ok", error: str = "") -> Operation:
@@ -59,6 +60,9 @@ RIGHT = {
     "earlier headers with a listed time in a stale read": SharedHistory(
         RETIMED, RELISTED, at(50, "read", MIXED | STALE | {"ttl_us": 0})
     ),
+    "a read in an outage of an object that the origin may have hidden from a list": SharedHistory(
+        DELETED, at(40, "list", {}), at(50, "read", NEW | CACHED | HIDING)
+    ),
     "a folder that another writer has emptied": SharedHistory(
         DELETED, at(35, "read", {}), at(40, FOLDER, SOME | CACHED), at(50, FOLDER, CACHED)
     ),
@@ -82,6 +86,15 @@ WRONG = {
     "a stale read that is older than a read": SharedHistory(at(30, "read", NEW), at(40, "read", OLD | STALE)),
     "a read of an object that a list has omitted": SharedHistory(
         DELETED, at(40, "list", {}), at(50, "read", NEW | CACHED)
+    ),
+    "a read without an outage of an object that a list with gaps has omitted": SharedHistory(
+        DELETED, at(40, "list", {}), at(50, "read", NEW | ONLINE | HIDING)
+    ),
+    "a read that is older than a list with gaps": SharedHistory(
+        at(30, "list", NEW), at(40, "read", OLD | CACHED | HIDING)
+    ),
+    "a read of an object that a read has missed, where lists have gaps": SharedHistory(
+        DELETED, at(40, "read", {}), at(50, "read", NEW | CACHED | HIDING)
     ),
     "tags of a deleted object": SharedHistory(DELETED, at(40, "read", SOME)),
     "a list of another Last-Modified": SharedHistory(at(30, "list", NEW | {"modified_s": 1})),
