@@ -1,5 +1,6 @@
 """Shrinking: the result of a failing run is small, fails in the same way, and only because of the bug."""
 
+import math
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -80,7 +81,7 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
 ) -> None:
     run_paths = failing(mutant)
     ways = set(check_run(run_paths)[0].findings)
-    shrunk = shrink(run_paths)
+    shrunk = shrink(run_paths, budget_s=math.inf)  # with a limit, the result would depend on the machine's speed
     assert len(shrunk.scenario.operations) <= OPERATIONS_MAX
     assert len(shrunk.scenario.faults) <= FAULTS_MAX
     file = tmp_path / "small.toml"
