@@ -111,7 +111,6 @@ def test_each_gap_of_a_manifest_has_a_waiver(name: str, tmp_path_factory: pytest
     waivers = read_waivers(each.with_suffix(".waivers.toml") for each in (base, file))
     runs = [run(tmp_path_factory.mktemp("run")) for run in RUNS[name]]
     verdict = audit_runs(runs, waivers, Options(file, timeout_s=600, session=session()))
-    print(*(n for c in verdict.checks for n in c.notes), sep="\n")  # TMP
     assert verdict.status == "accepted", "\n".join(
         [*(each.explanation for each in verdict.anomalies), *verdict.reasons]
     )
