@@ -56,6 +56,7 @@ from impl.api.internal.membership import MembershipApi
 from impl.api.internal.replica import InternalApi
 from impl.api.monitoring.health import Checks, HealthApi, checks_of
 from impl.api.monitoring.metrics import metrics_route
+from impl.api.monitoring.paths import MONITORING
 from impl.api.s3.remote import S3Remote
 from impl.base import metrics, struct_types
 from impl.base.background import Job, JobGroup, task_metrics
@@ -494,7 +495,7 @@ class Server(Collector):
         config, settings, runtime, node = self._config, self._config.settings, self.runtime, self.node
         clock, random = self._environment.node.clock, self._environment.node.random
         for_clients = (
-            of_metrics := metrics_route((self,)),
+            metrics_route((self,)),
             *admin_routes(admin, self._relay),
             *self.health.routes(),
             *ShippingIndex(node, self.tiering).routes(),
@@ -518,7 +519,7 @@ class Server(Collector):
         if settings.is_recoverable:
             site, keys = self.origins.resolver.site, self._environment.access_keys
             gate = ReplacedSiteGate(site, self.replacement, keys, self._render_error)
-            saved, exempt = SavedSettingsGate(self.checkpoints, self._render_error), {*always, of_metrics.pattern}
+            saved, exempt = SavedSettingsGate(self.checkpoints, self._render_error), {*always, *MONITORING}
             routes = tuple(
                 route if route.pattern in exempt else gate.around(route.wrapped(saved.around)) for route in routes
             )

@@ -317,6 +317,21 @@ def test_reads_go_on_while_the_origin_fails(
     assert simulated(script, tmp_path, ONE, WRITE_BACK) < wait_s_max
 
 
+def test_no_probe_of_an_idle_node_waits_for_a_silent_origin(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> list[str]:
+        await own_origin(site)
+        clock, delayed = asyncio.get_running_loop().time, []
+        site.origin.route("n1").faults = RouteFaults(outage="silent")
+        for path in ("/_health", "/_ready", "/_/api/v1/healthz"):
+            await asyncio.sleep(2 * LEASE_S)
+            began_s = clock()
+            await site.client.must(200, "GET", path)
+            delayed += [path] if clock() - began_s > 0.1 else []
+        return delayed
+
+    assert simulated(script, tmp_path, ONE, WRITE_BACK) == []
+
+
 async def attach_origin(site: IncidentSite) -> None:
     await site.operator.reconfigure({"recovery": {"enabled": True, "lease_s": LEASE_S}})
     await site.operator.attach("edge", f"s3://cloud/{KEY_PREFIX}", mode="write_back")
