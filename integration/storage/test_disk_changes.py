@@ -344,6 +344,9 @@ def test_empty_mount_points_do_not_replace_disks_whose_data_would_be_lost(tmp_pa
         for name in "abc":
             (home / name).rename(tmp_path / name)
             (home / name).mkdir()
+        ended = subprocess.run(nodes.command("n1"), capture_output=True, text=True, timeout=60, check=False)
+        assert "at least half of the disks are missing" in ended.stderr
+        (home / "d" / "missing-disks-are-lost").touch()
         nodes.start("n1")
         assert "no other node or disk has the registers" in refusal(nodes, "replace", "n1", 1)
         nodes.stop("n1")
