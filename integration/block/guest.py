@@ -4,7 +4,7 @@ import re
 import shutil
 import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
@@ -15,19 +15,22 @@ from integration.support.packages import need, unpacked
 HOST = "10.0.2.2"
 """The address at which the guest reaches the host's 127.0.0.1."""
 MODULES = ("virtio_pci", "virtio_blk", "virtio_net", "crc32c_generic", "ext4", "nvme-tcp")
-LIFETIME_S = 600
 INIT = """#!/bin/busybox sh
 for module in /modules/*; do busybox insmod $module; done
 busybox mount -t devtmpfs dev /dev
 busybox mount -t ext4 /dev/vda /root && exec busybox switch_root /root /init
 """
-ON_THE_VOLUME = """#!/bin/busybox sh
-busybox mount -t devtmpfs dev /dev; busybox mount -t proc proc /proc; busybox mount -t sysfs sys /sys
-busybox --install -s /bin
-ip address add 10.0.2.15/24 dev eth0; ip link set eth0 up; stty -echo
+ADDRESS = "10.0.2.15"
+CONSOLE = f"""
+busybox ip address add {ADDRESS}/24 dev eth0; busybox ip link set eth0 up; stty -echo
 echo "ended 0"
 while read -r line; do eval "$line"; echo "ended $?"; done
 """
+"""The shell script that a guest must run on its console, for `Guest`."""
+ON_THE_VOLUME = f"""#!/bin/busybox sh
+busybox mount -t devtmpfs dev /dev; busybox mount -t proc proc /proc; busybox mount -t sysfs sys /sys
+busybox --install -s /bin
+{CONSOLE}"""
 
 
 @cache
@@ -42,15 +45,18 @@ def _kernel() -> Path:
 
 def build(directory: Path) -> None:
     """Create the guest's boot files in `directory`: `initramfs`, and an ext4 image named `root`."""
-    need(
-        "qemu-system-x86_64=qemu-system-x86", "busybox", "sqlite3", "nvme=nvme-cli", "mke2fs=e2fsprogs", "dpkg-deb=dpkg"
-    )
+    need("busybox", "sqlite3", "nvme=nvme-cli")
+    build_from(directory, _tree(directory / "late", ON_THE_VOLUME, "busybox", "sqlite3", "nvme"), "64M")
+
+
+def build_from(directory: Path, tree: Path, size: str) -> None:
+    """Create the same files as `build` for another root file system, whose program `/init` starts the guest."""
+    need("qemu-system-x86_64=qemu-system-x86", "busybox", "mke2fs=e2fsprogs", "dpkg-deb=dpkg")
     early = _tree(directory / "early", INIT, "busybox")
     for number, module in enumerate(dict.fromkeys(file for name in MODULES for file in _with_dependencies(name))):
         shutil.copy(module, early / f"modules/{number:02}.ko")
     run("sh", "-c", f"cd {early} && find . | busybox cpio -o -H newc > ../initramfs")
-    late = _tree(directory / "late", ON_THE_VOLUME, "busybox", "sqlite3", "nvme")
-    run("mke2fs", "-t", "ext4", "-b", 4096, "-d", late, directory / "root", "64M")
+    run("mke2fs", "-t", "ext4", "-b", 4096, "-d", tree, directory / "root", size)
 
 
 def _tree(root: Path, init: str, *programs: str) -> Path:
@@ -106,23 +112,27 @@ class Guest:
 
 
 @contextmanager
-def booted(directory: Path, root_uri: str) -> Iterator[Guest]:
+def booted(
+    directory: Path, root_uri: str, *, memory_mib: int = 256, ports: Sequence[int] = (), lifetime_s: float = 600
+) -> Iterator[Guest]:
     """Boot a guest and yield its console. On exit, kill QEMU, which the guest experiences as a power loss.
 
     Args:
         directory: The directory that `build` has filled.
         root_uri: The root device in a form that QEMU accepts, such as an NBD URI.
+        ports: The ports of the host's 127.0.0.1 that lead to the same ports of `ADDRESS`.
     """
+    network = "".join(("user,id=net", *(f",hostfwd=tcp:127.0.0.1:{port}-:{port}" for port in ports)))
     command = (
-        "qemu-system-x86_64 -accel tcg -m 256 -nodefaults -display none -serial stdio -no-reboot "
+        f"qemu-system-x86_64 -accel tcg -cpu max -m {memory_mib} -nodefaults -display none -serial stdio -no-reboot "
         f"-kernel {next(_kernel().glob('boot/vmlinuz*'))} -initrd {directory}/initramfs "
-        f"-drive file={root_uri},format=raw,if=virtio -netdev user,id=net -device virtio-net-pci,netdev=net,romfile="
+        f"-drive file={root_uri},format=raw,if=virtio -netdev {network} -device virtio-net-pci,netdev=net,romfile="
     )
     options = ("-append", "console=ttyS0 loglevel=1 panic=-1 mitigations=off cryptomgr.notests no_timer_check")
     with subprocess.Popen(
         [*command.split(), *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as qemu:
-        watchdog = threading.Timer(LIFETIME_S, qemu.kill)
+        watchdog = threading.Timer(lifetime_s, qemu.kill)
         watchdog.start()
         try:
             guest = Guest(qemu)

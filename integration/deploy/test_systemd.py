@@ -1,5 +1,6 @@
 """The unit in examples/deploy/systemd is valid and confined, and a node works in that confinement."""
 
+import base64
 import random
 import re
 import secrets
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from integration.block import guest
 from integration.deploy.containers import need_image
 from integration.deploy.features import FEATURES, KEY, PRESET
 from integration.support.cluster import Nodes, wait_until
@@ -23,20 +25,28 @@ from tracegen.backends.docker import engine
 FILES = ROOT / "examples/deploy/systemd"
 EXPOSURE_MAX = 20
 """The highest allowed score of `systemd-analyze security`, out of 100. An unconfined unit scores over 90."""
+START_S = 600
+"""How long a node may take to start on an emulated processor."""
 MANUAL = "docs/operate/deploy.md#systemd"
-BOOT = """
-apt-get update && apt-get install --yes --no-install-recommends systemd dbus procps
+INSTALL = r"""
+apt-get update && apt-get install --yes --no-install-recommends systemd dbus procps busybox socat
 userdel amberio
 mkdir /opt/amberio/bin && ln -s /usr/local/bin/amberio /opt/amberio/bin
-printf '%s\\n' ${PYTHONPATH/:/ } > "$(python3 -c 'import site; print(site.getsitepackages()[0])')/amberio.pth"
-for own in $(findmnt --list --submounts --noheadings --output TARGET /sys/fs/cgroup); do
-  mount -o remount,bind,rw "$own"
-done
-exec /lib/systemd/systemd
+printf '%s\n' ${PYTHONPATH/:/ } > "$(python3 -c 'import site; print(site.getsitepackages()[0])')/amberio.pth"
+systemctl mask serial-getty@ttyS0.service
+printf '#!/bin/sh\nexec /lib/systemd/systemd --show-status=no --unit=console.service\n' > /init && chmod +x /init
 """
-"""A script that makes the image look like a machine where the wheel is installed.
+"""A script that makes the image look like a machine where the wheel is installed."""
+CONSOLE_UNIT = """
+[Unit]
+Wants=multi-user.target
+After=multi-user.target
 
-The machine's systemd sees only the container's cgroups.
+[Service]
+ExecStart=/bin/bash /console
+WorkingDirectory=/given
+StandardInput=tty
+TTYPath=/dev/ttyS0
 """
 
 
@@ -72,35 +82,61 @@ def test_a_new_node_reports_its_start_without_waiting_for_the_others(tmp_path: P
             nodes.close()
 
 
-@contextmanager
-def machine(directory: Path) -> Iterator[Callable[[str], str]]:
-    """A container that runs Debian's systemd on this machine's network. Yields a root shell in `directory`."""
+def export_installed(tree: Path) -> None:
+    """Write the files of the release image, with systemd installed, into an empty directory."""
     image, label = need_image(), engine.RunLabel()
     options = [f"--label={name}={value}" for name, value in label.labels.items()]
-    options += ["--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined", "--security-opt=seccomp=unconfined"]
-    options += ["--network=host", "--tmpfs=/run", "--env=container=docker", "--user=root", "--no-healthcheck"]
-    options += [f"--volume={directory}:/given", "--workdir=/given", "--volume=/srv", "--entrypoint=bash"]
-    name = label.name("systemd")
-
-    def is_up() -> bool:
-        assert run("docker", "inspect", "--format={{.State.Running}}", name) == "true\n", run("docker", "logs", name)
-        asked = subprocess.run(["docker", "exec", name, "systemctl", "is-system-running"], capture_output=True)
-        return asked.stdout.strip() in (b"running", b"degraded")
-
+    name = label.name("installer")
     try:
-        run("docker", "run", "--detach", f"--name={name}", *options, image, "-euc", BOOT)
-        wait_until(is_up, timeout_s=600, every_s=3)
-        try:
-            yield lambda script: run("docker", "exec", name, "bash", "-euc", script)
-        finally:
-            print(run("docker", "exec", name, "journalctl", "--unit=amberio", "--lines=40"))
+        run(
+            "docker",
+            "run",
+            f"--name={name}",
+            *options,
+            "--network=host",
+            "--user=root",
+            "--entrypoint=bash",
+            image,
+            "-euc",
+            INSTALL,
+        )
+        run("bash", "-o", "pipefail", "-c", 'docker export "$0" | tar --extract --numeric-owner -C "$1"', name, tree)
     finally:
         with closing(engine.connect()) as client:
             engine.remove(client, label.run)
+    (tree / ".dockerenv").unlink()
+
+
+@contextmanager
+def machine(given: Path, port: int, scratch: Path) -> Iterator[Callable[[str], str]]:
+    """Boot Debian's systemd in QEMU, forward `port` to it, and yield a root shell in a copy of the directory `given`.
+
+    In a container, systemd would need CAP_SYS_ADMIN, with which it can change the kernel that runs the tests.
+    """
+    (tree := scratch / "tree").mkdir()
+    export_installed(tree)
+    shutil.copytree(given, tree / "given")
+    (tree / "console").write_text(guest.CONSOLE)
+    (tree / "etc/systemd/system/console.service").write_text(CONSOLE_UNIT)
+    guest.build_from(scratch, tree, "4G")
+    with guest.booted(scratch, str(scratch / "root"), memory_mib=3072, ports=[port], lifetime_s=3600) as console:
+
+        def shell(script: str) -> str:
+            encoded = base64.b64encode(script.encode()).decode()
+            printed = console.run(f'bash -euc "$(base64 -d <<< {encoded})" < /dev/null 2>&1 | cat; (exit $PIPESTATUS)')
+            return printed.removesuffix("ended 0\n")
+
+        shell(f"systemd-run socat TCP-LISTEN:{port},bind={guest.ADDRESS},fork TCP:127.0.0.1:{port}")
+        try:
+            yield shell
+        finally:
+            print(shell("journalctl --unit=amberio --lines=40"))
 
 
 @pytest.mark.containers
-def test_a_node_that_is_installed_by_the_manual_works_under_systemd(tmp_path: Path) -> None:
+def test_a_node_that_is_installed_by_the_manual_works_under_systemd(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
     more = {
         "auth": {"cluster_secret": "${AMBERIO_SECRET}"},
         "s3": {"credentials_file": "keys.yaml"},
@@ -117,9 +153,9 @@ def test_a_node_that_is_installed_by_the_manual_works_under_systemd(tmp_path: Pa
     def shown(name: str) -> str:
         return shell(f"systemctl show --value --property={name} amberio").strip()
 
-    with machine(tmp_path) as shell:
+    with machine(tmp_path, node.ports["n1"], tmp_path_factory.mktemp("machine")) as shell:
         assert re.search("configuration +ok", shell("\n".join(commands(MANUAL)))), "the output of doctor"
-        wait_until(lambda: shown("StatusText") == "serving", every_s=1)
+        wait_until(lambda: shown("StatusText") == "serving", timeout_s=START_S, every_s=3)
         node.client(key=KEY).create_bucket(Bucket="lake")
         for feature in FEATURES:
             feature(node)
@@ -132,7 +168,7 @@ def test_a_node_that_is_installed_by_the_manual_works_under_systemd(tmp_path: Pa
         node.json("nodes", "restart", "n1")
         assert (shown("MainPID"), shown("ActiveState")) == (pid, "active")
         shell(f"kill -KILL {pid}")
-        wait_until(lambda: (shown("NRestarts"), shown("StatusText")) == ("1", "serving"), every_s=1)
+        wait_until(lambda: (shown("NRestarts"), shown("StatusText")) == ("1", "serving"), timeout_s=START_S, every_s=3)
         assert node.client(key=KEY).get_object(Bucket="lake", Key="large")["Body"].read() == body
         shell("systemctl stop amberio")
         assert (shown("Result"), shown("ActiveState")) == ("success", "inactive")

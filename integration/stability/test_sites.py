@@ -12,7 +12,7 @@ from integration.stability.commits import Capability, Commit, recorded
 from integration.stability.reads import differences
 from integration.stability.record import record_site
 from integration.stability.reopening import check_recovery, check_upgrade, unpacked, upgraded, wait_until_shipped
-from integration.stability.sites import ADMIN, SITES
+from integration.stability.sites import ADMIN, SITES, Site
 from integration.support.cluster import running, wait_until
 
 ALL = [pytest.param(commit, name, id=f"{commit.name}-{name}") for commit in recorded() for name in SITES]
@@ -25,6 +25,15 @@ OLDEST_WITH_CHECKPOINT = [each.id for each in WITH_CHECKPOINT if each.values[0] 
 def with_gate(cases: Sequence[Any], ids: Collection[str]) -> list[Any]:
     """Return the cases, of which only those with these ids run in the gate."""
     return [pytest.param(*each.values, id=each.id, marks=() if each.id in ids else pytest.mark.deep) for each in cases]
+
+
+def is_saved(site: Site) -> bool:
+    """Save the checkpoint, and return whether a recovery would lose nothing.
+
+    A node that has crashed warns of its late requests for 15 minutes. Those of a recorded site cannot arrive any more.
+    """
+    losses = site.send(f"POST {ADMIN}/recovery/checkpoint", b"{}", "root").json.get("losses")
+    return losses is not None and all("a late request may undo" in each["text"] for each in losses)
 
 
 def test_a_response_may_gain_fields_but_must_keep_its_values_and_lists() -> None:
@@ -62,8 +71,7 @@ def test_a_site_that_is_lost_after_its_upgrade_is_recovered(commit: Commit, name
         with running(upgraded(recording, tmp_path)) as site:
             site.call(f"POST {ADMIN}/cluster/finalize", {})
             wait_until_shipped(recording)
-            saving = f"POST {ADMIN}/recovery/checkpoint"
-            wait_until(lambda: site.send(saving, b"{}", "root").json.get("losses") == [], "data is at risk", every_s=1)
+            wait_until(lambda: is_saved(site), "data is at risk", every_s=1)
         check_recovery(recording, tmp_path, has_lost_backlog=False)
 
 
