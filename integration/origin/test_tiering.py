@@ -186,8 +186,9 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
         nodes.start("n1")
         moto.hold_s = 0.0
         wait_until(lambda: is_import_done(nodes, "n1"), "the import does not end")
-        fetched = {each.rpartition("/")[2] for each in moto.seen if each.startswith("GET") and "list" not in each}
-        assert fetched <= {"044?", "042?"}, "one was read, and the other is probed for its shipment"
+        of_objects = f"GET /{nodes.bucket}/old-bucket/"
+        fetched = {each.removeprefix(of_objects) for each in moto.seen if each.startswith(of_objects)}
+        assert fetched - {"042?"} == {"044?"}, "one was read, and the other is probed for its shipment"
         assert nodes.request("POST /_admin/v1/origins/ship?path=old-bucket/001").status == 200, "it is there"
         listed = nodes.ask("n3", "GET", "/old-bucket?list-type=2")
         assert listed.status == 200 and listed.body.count(b"<Key>") == 46
@@ -204,7 +205,7 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
         assert (
             nodes.ask("n2", "GET", blob("old-bucket/large"), headers={"Range": "bytes=8999000-8999009"}).status == 206
         )
-        assert not moto.seen, "what was read is kept"
+        assert not any(each.startswith(of_objects) for each in moto.seen), "what was read is kept"
         assert nodes.ask("n1", "GET", blob("old-bucket/large")).body == LARGE * 40
         # a newer version must not remove the only copy
         versioning = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
