@@ -41,13 +41,17 @@ class Capability(Enum):
     CHECKPOINTS = auto()
     STABLE_INTERFACES = auto()
     """The listings of `names.py`."""
+    ORDERED_SHIPPING = auto()
+    """Write-back that keeps replaced heads, and records at an orderly stop that it leaves no late request."""
 
 
-_BEFORE_ORIGINS: Final = {Capability.ATTACHED_ORIGINS, Capability.CHECKPOINTS, Capability.STABLE_INTERFACES}
+_BEFORE_ORDER: Final = {Capability.ORDERED_SHIPPING}
+_BEFORE_INTERFACES: Final = {Capability.STABLE_INTERFACES, *_BEFORE_ORDER}
 LACKS: Final[Mapping[str, set[Capability]]] = {
     "2d04ddb2": set(Capability),
-    "49f4e993": _BEFORE_ORIGINS,
-    "5e121704": {Capability.STABLE_INTERFACES},
+    "49f4e993": {Capability.ATTACHED_ORIGINS, Capability.CHECKPOINTS, *_BEFORE_INTERFACES},
+    "5e121704": _BEFORE_INTERFACES,
+    **dict.fromkeys(("6a8c72c2", "66f85f9b", "2ea47b6b", "72ba0d8c", "aada88d1"), _BEFORE_ORDER),
 }
 """What each commit lacks. Any other commit has every capability, and its recording fails if it refuses a request."""
 REQUIRED: Final = ("2d04ddb2", "49f4e993", "5e121704", "6a8c72c2", "66f85f9b", "2ea47b6b")

@@ -496,7 +496,9 @@ class Filler:
         """Write objects in write-back mode, while the origin fails every write."""
         origin.trouble = lambda request: None if request["REQUEST_METHOD"] in ("GET", "HEAD") else "throttle"
         for bucket in sorted(exclusive.keys() - {"through"}):
-            for number in range(7):  # From release 1.3 on, these are kept for shipping, and some are spilled.
+            # These are kept for shipping, and some are spilled. After an upgrade from an earlier release, a key that
+            # has returned is not shipped for 15 minutes, because a late delete could still remove it.
+            for number in range(7 if self._has(Capability.ORDERED_SHIPPING) else 0):
                 self._s3.put_object(Bucket=bucket, Key="unshipped/small", Body=b"replaced %d" % number)
                 self._s3.delete_object(Bucket=bucket, Key="unshipped/small")
             for key, body in (("unshipped/small", b"unshipped"), ("unshipped/large", text(f"unshipped in {bucket}"))):
