@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from integration.block.nodes import run
-from integration.support.packages import need, unpacked
+from integration.support.packages import need, unpacked, unpacked_with_dependencies
 
 HOST = "10.0.2.2"
 """The address at which the guest reaches the host's 127.0.0.1."""
@@ -43,6 +43,17 @@ def _kernel() -> Path:
     return unpacked(package)
 
 
+def _qemu() -> list[str]:
+    """Return the command of Debian's QEMU. It is not installed, because it conflicts with a backport of qemu-utils."""
+    files = unpacked_with_dependencies("qemu-system-x86")
+    libraries = files / "usr/lib/x86_64-linux-gnu"
+    variables = (f"LD_LIBRARY_PATH={libraries}:{files}/lib/x86_64-linux-gnu", f"QEMU_MODULE_DIR={libraries}/qemu")
+    firmware = (
+        word for root in (files, "") for name in ("qemu", "seabios") for word in ("-L", f"{root}/usr/share/{name}")
+    )
+    return ["env", *variables, f"{files}/usr/bin/qemu-system-x86_64", *firmware]
+
+
 def build(directory: Path) -> None:
     """Create the guest's boot files in `directory`: `initramfs`, and an ext4 image named `root`."""
     need("busybox", "sqlite3", "nvme=nvme-cli")
@@ -51,7 +62,7 @@ def build(directory: Path) -> None:
 
 def build_from(directory: Path, tree: Path, size: str) -> None:
     """Create the same files as `build` for another root file system, whose program `/init` starts the guest."""
-    need("qemu-system-x86_64=qemu-system-x86", "busybox", "mke2fs=e2fsprogs", "dpkg-deb=dpkg")
+    need("busybox", "mke2fs=e2fsprogs", "dpkg-deb=dpkg")
     early = _tree(directory / "early", INIT, "busybox")
     for number, module in enumerate(dict.fromkeys(file for name in MODULES for file in _with_dependencies(name))):
         shutil.copy(module, early / f"modules/{number:02}.ko")
@@ -124,13 +135,13 @@ def booted(
     """
     network = "".join(("user,id=net", *(f",hostfwd=tcp:127.0.0.1:{port}-:{port}" for port in ports)))
     command = (
-        f"qemu-system-x86_64 -accel tcg -cpu max -m {memory_mib} -nodefaults -display none -serial stdio -no-reboot "
+        f"-accel tcg -cpu max -m {memory_mib} -nodefaults -display none -serial stdio -no-reboot "
         f"-kernel {next(_kernel().glob('boot/vmlinuz*'))} -initrd {directory}/initramfs "
         f"-drive file={root_uri},format=raw,if=virtio -netdev {network} -device virtio-net-pci,netdev=net,romfile="
     )
     options = ("-append", "console=ttyS0 loglevel=1 panic=-1 mitigations=off cryptomgr.notests no_timer_check")
     with subprocess.Popen(
-        [*command.split(), *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        [*_qemu(), *command.split(), *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as qemu:
         watchdog = threading.Timer(lifetime_s, qemu.kill)
         watchdog.start()

@@ -46,6 +46,15 @@ def unpacked(*packages: str) -> Path:
     return _downloaded(packages[0], script, *packages)
 
 
+def unpacked_with_dependencies(package: str) -> Path:
+    """Download and unpack a Debian package and the dependencies that this machine lacks, as `unpacked` does."""
+    script = """
+        own=(-o Dir::Cache::Archives="$PWD" -o Debug::NoLocking=1)
+        apt-get "${own[@]}" install --yes --download-only --reinstall --no-install-recommends "$1"
+    """
+    return _downloaded(package, script, package)
+
+
 def from_debian_release(release: str, package: str) -> Path:
     """Download and unpack a package from another Debian release, and return the directory with its files.
 
