@@ -55,7 +55,8 @@ def test_a_node_can_go_back_until_finalize_and_is_refused_afterwards(
 
 
 def test_a_finalization_that_a_rollback_has_overtaken_waits_for_that_node_and_then_completes(tmp_path: Path) -> None:
-    with running(Mixed(tmp_path, 3, preset=ADMINISTERED, releases={"n1": unpacked_next()})) as nodes:
+    more = {"initial_cluster_version": CURRENT}
+    with running(Mixed(tmp_path, 3, preset=ADMINISTERED, more=more, releases={"n1": unpacked_next()})) as nodes:
         nodes.stop("n1")
         with as_next_release(), closing(Sqlite(nodes.disk("n1") / DATABASE)) as engine:
             engine.commit(Batch(version=NEXT))  # all that n1 had done when the others went back
