@@ -127,7 +127,7 @@ def use_an_object(aws: S3Api, down: Path) -> None:
 
 
 def upload_in_parts(aws: S3Api) -> None:
-    ids = [aws("create-multipart-upload", key="parts")["UploadId"] for _ in range(2)]
+    ids = [aws("create-multipart-upload", key="parts", server_side_encryption="AES256")["UploadId"] for _ in range(2)]
     assert aws("list-multipart-uploads", page_size=1, query="Uploads[].UploadId") == sorted(ids)
     upload = {"key": "parts", "upload_id": ids[0]}
     aws("upload-part", **upload, part_number=1, body="up")
