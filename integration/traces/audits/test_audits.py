@@ -17,7 +17,7 @@ from checker.replay.session import Session
 from checker.replay.variation.gaps import read_waivers
 from checker.support.resources import specs
 from checker.verify import Options
-from integration.traces import scripted
+from integration.traces.audits import scripted
 from integration.traces.forgeries import CLUSTER
 from integration.traces.healing_traces import healing_traces
 from integration.traces.recombination import write
