@@ -170,7 +170,7 @@ def test_a_node_that_is_installed_by_the_manual_works_under_systemd(
                 feature(node)
         node.client(key=KEY).put_object(Bucket="lake", Key="large", Body=(body := random.randbytes(1_000_000)))
         severities = {each["check"]: each["severity"] for each in node.json("doctor")}
-        assert severities["files"] == "ok" and severities["fsync"] != "error", "an emulated disk may be slow"
+        assert severities["files"] == "ok" and severities["fsync"] in ("ok", "warning"), "the disk is emulated"
 
         shell("systemctl reload amberio")
         wait_until(lambda: b'amberio_reloads_total{part="configuration",result="loaded"}' in node.scrape())
