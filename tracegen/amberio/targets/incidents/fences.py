@@ -20,6 +20,8 @@ from tracegen.core.cluster import RouteFaults
 LEASE_S: Final = 1.5
 LATE_S: Final = 4.0
 """The delay of slow requests to the origin, chosen to be longer than a recovery takes."""
+WRITERS: Final = 3
+"""The clients of each node. There are several, so that some write is likely to arrive after the recovery."""
 SILENT_S: Final = 36.0
 """The time after which a silent origin must count as unreachable: its two default timeouts, and a second."""
 
@@ -29,9 +31,9 @@ async def replaced_site_stops(site: IncidentSite) -> None:
     cluster, origin, acknowledged = site.cluster, site.origin, set[str]()
     await claim_origin(site)
 
-    async def write(node: str) -> None:
+    async def write(node: str, writer: int) -> None:
         for number in itertools.count():
-            status = (await site.client.ask("PUT", path := f"{node}-{number}", b"x", at=node)).status
+            status = (await site.client.ask("PUT", path := f"{node}-{writer}-{number}", b"x", at=node)).status
             if status == 409:
                 return
             site.bodies[path] = b"x"
@@ -39,10 +41,10 @@ async def replaced_site_stops(site: IncidentSite) -> None:
             await asyncio.sleep(POLL_S)
 
     fence = origin.objects()[KEY_PREFIX + FENCE_KEY]
-    writing = asyncio.gather(*map(write, cluster.nodes))
+    writing = asyncio.gather(*(write(node, writer) for node in cluster.nodes for writer in range(WRITERS)))
     await asyncio.sleep(site.rng.uniform(0.3, 0.6))
-    for node_id in cluster.nodes[1:]:
-        origin.route(node_id).faults = RouteFaults(slow_s=LATE_S, slows_responses=site.rng.random() < 0.3)
+    origin.route("n2").faults = RouteFaults(slow_s=LATE_S, slows_responses=site.rng.random() < 0.3)
+    origin.route("n3").faults = RouteFaults(late=1.0, late_s=2 * LATE_S)  # its reads are quick, so it goes on to write
     found = [keys for keys in await asyncio.gather(recover(site, "fast", 0), recover(site, "slow", LATE_S)) if keys]
     for node_id in cluster.nodes:
         origin.route(node_id).faults = RouteFaults()
