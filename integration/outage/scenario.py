@@ -60,6 +60,8 @@ OTHERS: Final[Mapping[str, Mapping[str, object]]] = {SCANNED: {"ttl_s": 3600}, B
 CACHE_BYTES: Final = 24 * 2**20
 FILLER: Final = random.Random(0).randbytes(2**20)
 FILLERS: Final = 3 * CACHE_BYTES // len(FILLER)
+BACKLOG_WRITE_BYTES: Final = 2**18
+"""A share is exceeded by the writes that were admitted last, so these are small beside the eighth that it leaves."""
 WRITES_MIN: Final = 5
 """The number of writes that each writer makes before the outage, which include one of each kind."""
 WRITE_TIMEOUT_S: Final = 20.0
@@ -184,12 +186,12 @@ class OutageWorkload(Workload):
 
     async def _fill_backlog(self, node: str) -> None:
         """Write to another write-back bucket until the cluster refuses more."""
-        for number in range(FILLERS):
-            body = number.to_bytes(2) + FILLER
+        for number in range(2 * CACHE_BYTES // BACKLOG_WRITE_BYTES):
+            body = number.to_bytes(2) + FILLER[:BACKLOG_WRITE_BYTES]
             response = await send_once(self._cluster, node, "PUT", f"/{BACKLOG}/{number}", body, {}, TIMEOUT_S)
             if response and b"<Code>SlowDown</Code>" in response.body:
                 return
-        raise BrokenPromise(f"the cluster takes a backlog of {FILLERS} MiB, which exceeds its caches")
+        raise BrokenPromise("the cluster takes a backlog of twice the size of its caches")
 
     async def _cut_uplink_under_writers(self) -> None:
         """Begin the outage while clients write below the pins, through every node.
