@@ -131,6 +131,27 @@ async def versions_arrive_in_order(site: IncidentSite) -> None:
     await site.operator.detach(BUCKET)
 
 
+async def versions_outlast_failed_writes(site: IncidentSite) -> None:
+    """Old versions stay at the origin until it has their successor, even if the write-through of that has failed."""
+    await prepare(site)
+    await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_through")
+    await site.operator.await_transfer(BUCKET)
+    client, origin, path = VersionedClient(site), site.origin, PATHS[0]
+    await client.set_versioning("Enabled")
+    await client.write(path, 999)
+    folder, _, number = max(key for key in origin.objects() if is_reserved(key) and "/versions/" in key).rpartition("/")
+    origin.failing_keys.add(f"{folder}/{int(number) - 1}")  # the next version's record, as their names count down
+    site.bodies[path] = body = site.rng.randbytes(999)
+    await site.client.must(503, "PUT", f"/{path}", body)  # No barrier waits for it, as it is not acknowledged.
+    for version in (old := client.versions[path]):
+        await site.client.must(503, "DELETE", f"/{path}?versionId={version}")
+    await asyncio.sleep(2 * A_WHILE_S)
+    expect("the versions at the origin", {*recoverable(site, "first/")[path]}, {*map(crc32, old.values())})
+    origin.failing_keys.clear()
+    await until("only the successor is left", lambda: recoverable(site, "first/")[path] == [crc32(body)])
+    await site.operator.detach(BUCKET)
+
+
 async def site_is_lost_midway(site: IncidentSite) -> None:
     """With write-through, a site lost at any moment, even during a change of origin, loses no acknowledged version."""
     origin = site.origin
@@ -198,5 +219,6 @@ def recoverable(site: IncidentSite, prefix: str) -> defaultdict[str, list[int]]:
 INCIDENTS: Final = {
     "versions-follow-their-bucket": Incident(versions_follow_their_bucket, FORGETTING, seeds=range(1, 4)),
     "versions-arrive-in-order": Incident(versions_arrive_in_order, FORGETTING),
+    "versions-outlast-failed-writes": Incident(versions_outlast_failed_writes, FORGETTING),
     "site-is-lost-midway": Incident(site_is_lost_midway, FORGETTING, seeds=range(1, 4)),
 }
