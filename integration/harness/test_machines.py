@@ -5,6 +5,7 @@ from typing import Final
 import pytest
 
 from impl.protocol.tests.refuting import is_falsified, is_refuted
+from tracegen.amberio.cluster.next_release import as_next_release
 from tracegen.amberio.mutants.process import call_with
 
 ACCEPTOR: Final = ("impl.protocol.tests.test_acceptor_machine", "AcceptorMachine", 3000, 40)
@@ -51,13 +52,11 @@ NOTICED: Final = {
         "blocks-unverified",
         "cache-not-updated",
         "collect-reused-part",
-        "disks-keep-their-format",
         "forget-promise-on-restart",
         "held-is-unused",
         "oldest-of-group-wins",
         "part-unverified",
         "prefix-listed-again",
-        "prepare-at-start",
         "refused-too-early",
         "scan-skips-adopted",
         "skip-fsync",
@@ -74,6 +73,24 @@ NOTICED: Final = {
 )
 def test_each_state_machine_catches_its_mutants(machine: tuple[str, str, int, int], mutant: str) -> None:
     assert call_with([mutant], is_refuted, *machine)
+
+
+def is_refuted_in_the_next_release(walks: int) -> bool:
+    """Run the machine of storage with two cluster versions, without which it has no upgrade to make."""
+    module, machine, _, steps = STORAGE
+    with as_next_release():
+        return is_refuted(module, machine, walks, steps)
+
+
+@pytest.mark.deep
+def test_the_machine_of_storage_passes_with_an_upgrade() -> None:
+    assert not call_with([], is_refuted_in_the_next_release, 40)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("mutant", ["disks-keep-their-format", "prepare-at-start"])
+def test_the_machine_of_storage_catches_the_mutants_of_an_upgrade(mutant: str) -> None:
+    assert call_with([mutant], is_refuted_in_the_next_release, STORAGE[2])
 
 
 @pytest.mark.deep
