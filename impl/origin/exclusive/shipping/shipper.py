@@ -92,8 +92,8 @@ class ShipResult(msgspec.Struct, frozen=True):
     event: str
     sent: Head | None = None
     """The head that this very shipment has sent, or None if nothing had to be sent."""
-    is_imported: bool = False
-    """Whether the head was imported from the origin, which shows without any event that the origin holds it."""
+    is_owed: bool = True
+    """False if the origin is owed no head of the path any more, because it is forgotten, imported or has no origin."""
     kept: Head | None = None
     """The head, if it is a kept one that can now be released."""
 
@@ -262,7 +262,7 @@ class Shipper:
             finally:
                 self._awaited_by_clients.remove(path)
             assert shipped is not None  # it may send
-            if not shipped.is_imported:  # or else the head has been replaced by the origin's own object
+            if shipped.is_owed:  # Otherwise the write was replaced while it waited, and there was nothing to ship.
                 cause = tuple(filter(None, (known.event, shipped.event)))
                 generation = known.head.generation if known.head else 0
                 self._tracer.emit(events.Respond(path=path, cause=cause, generation=generation))
@@ -369,12 +369,12 @@ class Shipper:
             if known is None or self._is_stale(known) or self._left_s(known.began_s) <= 0:  # as after a slow lookup
                 known = await self._known(path)
             if known.head is None:
-                return ShipResult(0, "")
+                return ShipResult(0, "", is_owed=False)
             if known.head.is_imported:  # its body is there, and nowhere else
-                return ShipResult(known.head.generation, "", is_imported=True)
+                return ShipResult(known.head.generation, "", is_owed=False)
             if not known.head.origin:  # a replica that has queued it is behind, or has a head that was not chosen
                 await self.resolve(path)
-                return ShipResult(known.head.generation, "")
+                return ShipResult(known.head.generation, "", is_owed=False)
             if may_send and await self._seal(path, known.head, is_slow=False):
                 known = await self._known(path)
             if (current := known.head) is None or (head := await self._due(path, current)) is None:
