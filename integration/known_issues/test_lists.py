@@ -5,11 +5,8 @@ from contextlib import closing, suppress
 
 import pytest
 
-from impl.origin.cache.index.generations import Generations
 from impl.origin.remote.client.http import HttpTransport
 from impl.origin.remote.client.transport import HttpRequest, TransportError
-from impl.protocol.cache import Note
-from impl.protocol.key_ranges import KeyRange, is_within
 from integration.origin.lists.listed_store import Store
 
 pytestmark = pytest.mark.gate
@@ -43,14 +40,3 @@ def test_an_origins_response_in_chunks_of_one_byte_is_given_up() -> None:
         return count
 
     assert asyncio.run(accepted_chunks()) < chunks
-
-
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="A list can overtake itself if few changes are remembered"
-)
-def test_the_first_steps_of_a_page_change_none_of_its_later_keys() -> None:
-    generations = Generations(1)
-    generations.advance("origin", "fact", [KeyRange("a", "z")])
-    note = Note(1, "process", generations.latest, 0.0, 0)
-    generations.advance("origin", "fact", [KeyRange("a", "m")])
-    assert not is_within("m", generations.since(note, "origin", "fact"))

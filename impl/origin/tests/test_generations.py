@@ -1,11 +1,13 @@
 """Merging old changes never lowers the generation of a key, and leaves the rest of a long list alone."""
 
+from itertools import pairwise
+
 from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.origin.cache.index.generations import Generations
 from impl.protocol.cache import Note
-from impl.protocol.key_ranges import END, KeyRange, is_covered, only, union
+from impl.protocol.key_ranges import END, KeyRange, is_covered, is_within, only, union
 
 BORDERS = st.lists(st.text("abc", max_size=2), min_size=2, max_size=2, unique=True)
 RANGES = BORDERS.map(lambda two: KeyRange(*sorted(two)))
@@ -36,3 +38,13 @@ def test_the_keys_ahead_of_a_long_list_stay_unchanged_in_bounded_memory() -> Non
             generations.advance("x", "fact", [KeyRange(names[at], names[at + 20])])
             generations.advance("x", "fact", map(only, names[at : at + 20]))
     assert len(generations.since(note_at(0), "x", "fact")) <= 100
+
+
+@given(st.integers(1, 12), st.integers(0, 20))
+def test_the_first_steps_of_a_page_change_none_of_its_later_keys(ranges_max: int, earlier: int) -> None:
+    generations = Generations(ranges_max)
+    generations.advance("origin", "fact", [KeyRange("a", "z")] * earlier)
+    note = note_at(generations.latest)
+    for start, stop in pairwise("abcdefghijklm"):
+        generations.advance("origin", "fact", [KeyRange(start, stop)])
+        assert not is_within(stop, union(generations.since(note, "origin", "fact")))

@@ -9,12 +9,14 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import heappop, heappush, nlargest
 from itertools import pairwise, takewhile
-from typing import Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from impl.protocol.cache import Note
 from impl.protocol.key_ranges import KeyRange
 
 Change = Literal["fact", "folder", "suspicion"]
+RANGES_MIN: Final = 4
+"""With a shorter log, a merge would keep no border, and the first step of a page would overtake its later steps."""
 
 
 class _Logged(NamedTuple):
@@ -32,7 +34,7 @@ class Generations:
 
     def __init__(self, ranges_max: int) -> None:
         self._log: list[_Logged] = []
-        self._ranges_max = self._merge_at = ranges_max
+        self._ranges_max = self._merge_at = max(ranges_max, RANGES_MIN)
         self.latest = 0
 
     def advance(self, origin_id: str, change: Change, ranges: Iterable[KeyRange]) -> None:
