@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 
 from tracegen.amberio.cluster.client.sender import key_of, plain_headers
 from tracegen.amberio.cluster.scripting import xml
+from tracegen.amberio.model.principals import account_id
 from tracegen.amberio.model.steps import ACCOUNTS
 from tracegen.amberio.scenarios.scenario import ClusterShape
 from tracegen.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
@@ -53,6 +54,19 @@ async def account_is_large(site: IncidentSite) -> None:
     await _call(site, AS_HOST, "ListPolicies")
 
 
+async def prefix_is_feigned(site: IncidentSite) -> None:
+    """A client that may list one prefix learns of no missing key elsewhere, even if its read names that prefix."""
+    guest = {"Effect": "Allow", "Principal": {"AWS": account_id(ACCOUNTS[1])}}
+    reads = guest | {"Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*"}
+    lists = guest | {"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::bucket"}
+    policy = json.dumps({"Statement": [reads, lists | {"Condition": {"StringLike": {"s3:prefix": "a/*"}}}]})
+    await site.operator.reconfigure({"s3": {"anonymous": False}}, "n1")
+    await site.client.must(200, "PUT", "/bucket", **AS_HOST)
+    await site.client.must(204, "PUT", "/bucket?policy", policy.encode(), **AS_HOST)
+    await site.client.must(404, "GET", "/bucket/a/x", **AS_GUEST)
+    await site.client.must(403, "GET", "/bucket/x?prefix=a%2Fx", **AS_GUEST)
+
+
 async def _call(site: IncidentSite, caller: Mapping[str, str], action: str, status: int = 200, /, **given: str) -> Any:
     form = urlencode({"Action": action, **given}).encode()
     return json.loads((await site.client.must(status, "POST", "/", form, accept="application/json", **caller)).body)
@@ -66,5 +80,6 @@ ONE: Final = ClusterShape(1, 1, 1, slots=1, parts_grace_s=2.0)
 INCIDENTS: Final = {
     "write-races-with-expiry": Incident(write_races_with_expiry, ONE),
     "role-of-a-guest-is-deleted": Incident(role_of_a_guest_is_deleted, ONE),
+    "prefix-is-feigned": Incident(prefix_is_feigned, ONE),
     "account-is-large": Incident(account_is_large, ONE),
 }
