@@ -16,7 +16,11 @@ from impl.protocol.key_ranges import KeyRange
 
 Change = Literal["fact", "folder", "suspicion"]
 RANGES_MIN: Final = 4
-"""With a shorter log, a merge would keep no border, and the first step of a page would overtake its later steps."""
+"""The smallest size of the log.
+
+A smaller log would merge all changes into one range. A page of a list is stored in steps, and its first step would
+then make the rest of the page look outdated, so that it would never be cached.
+"""
 
 
 class _Logged(NamedTuple):

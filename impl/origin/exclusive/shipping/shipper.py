@@ -93,7 +93,7 @@ class ShipResult(msgspec.Struct, frozen=True):
     sent: Head | None = None
     """The head that this very shipment has sent, or None if nothing had to be sent."""
     is_owed: bool = True
-    """False if the origin is owed no head of the path any more, because it is forgotten, imported or has no origin."""
+    """False if nothing is left to ship: the path's register has been forgotten, or its object came from the origin."""
     kept: Head | None = None
     """The head, if it is a kept one that can now be released."""
 
@@ -374,7 +374,7 @@ class Shipper:
                 return ShipResult(known.head.generation, "", is_owed=False)
             if not known.head.origin:  # a replica that has queued it is behind, or has a head that was not chosen
                 await self.resolve(path)
-                return ShipResult(known.head.generation, "", is_owed=False)
+                return ShipResult(known.head.generation, "")
             if may_send and await self._seal(path, known.head, is_slow=False):
                 known = await self._known(path)
             if (current := known.head) is None or (head := await self._due(path, current)) is None:

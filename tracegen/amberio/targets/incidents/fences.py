@@ -21,7 +21,7 @@ LEASE_S: Final = 1.5
 LATE_S: Final = 4.0
 """The delay of slow requests to the origin, chosen to be longer than a recovery takes."""
 WRITERS: Final = 3
-"""The clients of each node. There are several, so that some write is likely to arrive after the recovery."""
+"""The number of clients for each node. With several, some write is likely to reach the origin after the recovery."""
 SILENT_S: Final = 36.0
 """The time after which a silent origin must count as unreachable: its two default timeouts, and a second."""
 

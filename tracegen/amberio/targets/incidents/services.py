@@ -55,7 +55,7 @@ async def account_is_large(site: IncidentSite) -> None:
 
 
 async def prefix_is_feigned(site: IncidentSite) -> None:
-    """A client that may list one prefix learns of no missing key elsewhere, even if its read names that prefix."""
+    """A client that may list only `a/` gets 403 for a missing key elsewhere, even if its GET has `?prefix=a/x`."""
     guest = {"Effect": "Allow", "Principal": {"AWS": account_id(ACCOUNTS[1])}}
     reads = guest | {"Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*"}
     lists = guest | {"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::bucket"}

@@ -132,7 +132,7 @@ async def versions_arrive_in_order(site: IncidentSite) -> None:
 
 
 async def versions_outlast_failed_writes(site: IncidentSite) -> None:
-    """Old versions stay at the origin until it has their successor, even if the write-through of that has failed."""
+    """The origin keeps deleted versions until it has the new version, even if writing that one has failed."""
     await prepare(site)
     await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_through")
     await site.operator.await_transfer(BUCKET)
