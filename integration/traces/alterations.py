@@ -426,8 +426,8 @@ ALTERATIONS: Final[list[Alteration]] = [
     *group("Read"),
     *counted("Read"),
     *carried("Read", "read", "accepted", "generation"),
-    *carried("Probe", "accepted", "generation"),
-    *stated("Probe", "deleted"),
+    *carried("Probe", "accepted"),
+    *stated("Probe", "generation", "deleted"),
     Alteration(
         "Probe", "found_present", "the opposite", lambda site: not site.fields["found_present"], IS_SEEN_BY_ITS_ETAG
     ),

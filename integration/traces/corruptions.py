@@ -166,12 +166,16 @@ def miscaused(variant: str, source: Behaviour, number: int) -> Corruption | None
 
     `variant` adds a cause ("one more"), removes one ("one less"), or replaces one ("another kind", "another message").
     """
-    if not source.entries[number].causes and variant != "one more":
+    count, rules = len(source.entries[number].causes), MANIFEST.kinds[source.entries[number].kind].causes
+    if not count and variant != "one more":
         return None
+    change = {"one more": 1, "one less": -1}.get(variant)
+    if change and count in rules.count and count + change in rules.count:
+        return None  # the manifest allows both numbers
     behaviour = source.copy()
     entry = behaviour.entries[number]
     before = behaviour.entries[:number][::-1]
-    may_cause = MANIFEST.kinds[entry.kind].causes.carries
+    may_cause = rules.carries
 
     def corruption(causes: list[TraceEntry], rule: str, text: str) -> Corruption:
         entry.causes = causes
