@@ -228,7 +228,7 @@ def test_a_run_that_ends_its_process_is_a_failure(
     [
         ("cluster:faults", "range-off-by-one", "operations = ["),
         ("model", "range-off-by-one", "Step("),
-        ("model-cluster", "promise-lower", "Step("),
+        ("model-cluster", "range-off-by-one", "Step("),
         ("cluster:cache", "condition-is-not-passed-on", "[workload]"),
         ("volumes", "record-before-extents", "[workload]"),
         ("store", "cold-step-on-old", "replay_seed("),
