@@ -268,6 +268,11 @@ def tampered_events(records: Records) -> Iterator[Tampered]:
     """Yield copies of a run's records in which one event of each kind is dropped, doubled, swapped or altered."""
     counted = {cause for line in chain.from_iterable(records.traces.values()) for cause in line.get("cause", ())}
     spare_reads = _spare_reads(records)
+    acknowledged = {
+        (line["path"], *line["ballot"])
+        for line in chain.from_iterable(records.traces.values())
+        if line["event"] == "Acknowledge"
+    }
     swaps: dict[str, Change] = {
         "swapped with the next": _swapped,
         "swapped with its effect": partial(_swapped, is_cause=True),
@@ -276,6 +281,9 @@ def tampered_events(records: Records) -> Iterator[Tampered]:
     def kind_of(line: Line) -> str:
         if line["event"] == "Read" and spare_reads[line["node"], line["path"]]:
             return "Read (more than answers)"
+        changes_nothing = line["event"] == "Claim" and line["outcome"] != "applied"
+        if changes_nothing and (line["path"], *line["ballot"]) not in acknowledged:
+            return "Claim (without effect)"
         is_spare = line["event"] == "Report" and event_id(line) not in counted
         return "Report (not counted)" if is_spare else str(line["event"])
 
@@ -352,12 +360,19 @@ INVISIBLE: Final = {
     "get (ok): another outcome": "only if the response had nothing but its status, as that to a range beyond the end",
     "* (ok): another status": "of a success the checker asks only that it was one; 200 or 201 is not checked",
     "* (refused): another status": "an operation without a response claims less",
-    "* (ok): another return_us": "a client that waited longer: it may have been answered at more moments",
-    "* (refused): another invoke_us": "a client that waited longer: it may have been answered at more moments",
+    **dict.fromkeys(
+        ("*: another return_us", "* (refused): another invoke_us"),
+        "a client that waited longer: it may have been answered at more moments",
+    ),
     "put (refused): another sha256": "a body that was never kept",
     "get (ok): another condition": "a condition on a path at which there was nothing to hold it against",
     "*: another imports": "of a put: it only allows older versions to appear later, and none does",
     "Start: another cluster_version": "only the replay of upgrades reads it, and test_audits.py alters it there",
+    "Start: another schema": "traces of earlier schemas are read too, and these events are valid in both",
+    **{
+        f"Claim (without effect): another {field}": "it changes nothing either way, and no client was answered from it"
+        for field in ("condition", "size_bytes", "version", "write_id")
+    },
     "List: doubled": "a node may list more often than clients ask",
     "Scan: dropped": "only one that no page of a client's list needed",
     "Scan: doubled": "a replica may be asked twice",
