@@ -107,8 +107,9 @@ def a_collection_by_a_report_from_before_the_tombstone(trace: HealingBuilder) ->
 
 
 @_against("ReplayPromise", "Promise_was_promised(e)")
-def a_promise_that_was_reported_to_a_collection(trace: HealingBuilder) -> None:
-    trace.promise(trace.collect_below_a_promise(), ["n1"])
+def a_collector_that_has_not_taken_over_a_reported_promise(trace: HealingBuilder) -> None:
+    trace.collect_below_a_promise()
+    trace.prepare(by=["n1"], round=LATE_ROUND + 1)
 
 
 @_against("Floor", "b >= promised[r]")

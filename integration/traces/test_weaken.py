@@ -63,8 +63,15 @@ def test_each_forged_trace_of_healing_is_refused_at_its_end_for_its_condition(tm
     assert not corpus.accepted
     noticed = zip(forged, corpus.check(against), strict=True)
     others = {each.name: finding.partition(":")[0] for each, finding in noticed if finding != f"accepts {each.name!r}"}
-    # Without these three conditions, the ones after them are undefined.
-    undefined = ("back without having asked", "back with a response that never came", "a rejoin with false counted")
+    # Without the conditions that refuse these traces, the ones after them are undefined.
+    undefined = (
+        "a collection while a replica has the object",
+        "a collection by a report from before the tombstone",
+        "back without having asked",
+        "back by a gathering for an earlier disk",
+        "back with a response that never came",
+        "a rejoin with false counted",
+    )
     assert others == dict.fromkeys(undefined, "no verdict")
     assert corpus.events == sum(len(each.behaviour) for each in forged)
 
