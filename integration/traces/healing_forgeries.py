@@ -120,9 +120,11 @@ def a_floor_below_a_reported_promise(trace: HealingBuilder) -> None:
 
 @_against("ReplayReport", "Report_was_promised(e)")
 def a_new_disk_that_was_told_a_floor_below_a_reported_promise(trace: HealingBuilder) -> None:
-    trace.collect_below_a_promise()
+    reported = trace.collect_below_a_promise().fields["ballot"]
+    lower, trace.nodes["n1"].promised = trace.nodes["n1"].promised, reported
     trace.collect("n2", is_tiered=False)
     trace.back(trace.notify(trace.replace_disk()))
+    trace.nodes[LOST].promised = lower
     trace.report(LOST)
 
 
