@@ -231,7 +231,9 @@ class Rclone(Client):
     pause_s = 20
 
     def work(self) -> None:
-        plant(self.home / "files", 20, seed=self.operations)
+        for name in plant(self.home / "files", 20, seed=self.operations):
+            if "\\" in name:  # MinIO does not keep such keys apart, so a bucket that is attached to it refuses them
+                (self.home / "files" / name).unlink()
         if not self.operations:
             large_file(self.home / "files/large", 9 * 2**20)
         self.verify()

@@ -23,7 +23,7 @@ COUNTS = st.integers(300, 2000)
 def test_the_shortest_endurance_run_passes(tmp_path: Path) -> None:
     need_engine()
     report = run(0, [], tmp_path)
-    assert not report.failures, report
+    assert not report.failures, "\n".join(report.failures)
 
 
 @given(COUNTS, st.floats(0, 1000), st.floats(0, 20), st.integers(2, 10))
