@@ -81,6 +81,7 @@ class Machine:
 
     def break_disk(self, disk: str) -> None:
         """Shut down a disk's file system, so that all further reads and writes fail with EIO."""
+        assert (self.home / disk).is_mount(), f"{disk} is not mounted, so this would shut down the host's file system"
         descriptor = os.open(self.home / disk, os.O_RDONLY)
         try:
             fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
