@@ -185,7 +185,8 @@ def test_each_fault_of_the_origin_takes_effect_and_the_origin_holds_what_it_shou
     nemesis: str, mode: str, tmp_path: Path
 ) -> None:
     fault = FaultSpec(nemesis, at_s=0.3, for_s=1.2, target="all", late_s=0.7)
-    report = simulate(origin_scenario(mode, fault), 1, RunPaths(tmp_path / "run"))
+    scenario = replace(origin_scenario(mode, fault), duration_s=3.0)  # a write-through waits until the fault is over
+    report = simulate(scenario, 1, RunPaths(tmp_path / "run"))
     assert report.problems == [] and report.inadequate == []
     held = [json.loads(line) for line in (tmp_path / "run" / "origin.ndjson").read_text().splitlines()]
     assert {"at_s", "key", "generation", "etag"} <= held[0].keys()
