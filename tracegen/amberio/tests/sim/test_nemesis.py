@@ -184,7 +184,7 @@ def origin_scenario(mode: str, *faults: FaultSpec) -> AmberioScenario:
 def test_each_fault_of_the_origin_takes_effect_and_the_origin_holds_what_it_should(
     nemesis: str, mode: str, tmp_path: Path
 ) -> None:
-    fault = FaultSpec(nemesis, at_s=0.3, for_s=1.2, target="all", late_s=0.7)
+    fault = FaultSpec(nemesis, at_s=1.0, for_s=1.2, target="all", late_s=0.7)  # by then, the origin has objects
     scenario = replace(origin_scenario(mode, fault), duration_s=3.0)  # a write-through waits until the fault is over
     report = simulate(scenario, 1, RunPaths(tmp_path / "run"))
     assert report.problems == [] and report.inadequate == []
