@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 import pytest
 
-from impl.base.errors import NotShipped
+from impl.base.errors import NoQuorum, NotShipped
 from impl.base.model import KEPT_START, Rank, Unshipped, kept_path
 from impl.config.schema import KIB
 from impl.protocol.operations import Put
@@ -458,6 +458,24 @@ def test_a_drain_fails_if_an_object_was_quarantined_and_deleted_between_its_poll
         assert isinstance(draining.exception(), NotShipped)
 
     simulated(script, tmp_path, ONE, USUAL)
+
+
+def test_a_drain_fails_while_one_replica_of_a_slot_is_declared_dead_and_another_is_down(tmp_path: Path) -> None:
+    """These two are a write quorum, so they may be the only nodes that have queued a write."""
+
+    async def script(site: IncidentSite) -> None:
+        await started(site)
+        dead, down, asking = site.deployment.runtime("n1").node.locate("edge/a")[1].nodes
+        backlogs = site.cluster.sim_node(asking).server.origins.backlogs
+        await site.cluster.kill(dead)
+        for step in ("pause", f"dead {dead}", "sleep 2"):
+            await site.membership.run_step(step)
+        await backlogs.drain("edge", ("edge/",))
+        await site.cluster.kill(down)
+        with pytest.raises(NoQuorum, match=f"as {', '.join(sorted((dead, down)))} cannot"):
+            await backlogs.drain("edge", ("edge/",))
+
+    simulated(script, tmp_path, FIVE, USUAL)
 
 
 @pytest.mark.deep

@@ -122,7 +122,8 @@ class Backlogs:
     def require_all(self, states: States) -> None:
         """Raise NoQuorum unless the nodes that have responded know every acknowledged write."""
         if not self._cover(states):
-            silent = [node for node in self._calls.nodes() if node not in states or states[node].unknown_slots]
+            replicas = sorted({node for group in self._quorums[1] for node in group.nodes})
+            silent = [node for node in replicas if node not in states or states[node].unknown_slots]
             raise NoQuorum(f"too few nodes report what is not shipped, as {', '.join(silent)} cannot; try again")
 
     def passed_to(self, states: States) -> float:
@@ -175,11 +176,15 @@ class Backlogs:
         return exact_stamp_in(states)
 
     def _spare(self) -> int:
-        """Return how many nodes may be silent, whichever they are, while the others overlap every write quorum."""
+        """Return how many of the nodes that are asked may be silent, while the others overlap every write quorum.
+
+        A replica that is declared dead is never asked, and so is silent already. The result may be negative.
+        """
         topology = self._context.topology
         if self._quorums[0] != topology.epoch:
-            groups = set(topology.groups)
-            spare = min(side.write_quorum for group in groups for side in group.sides or (group,)) - 1
+            groups, asked = set(topology.groups), set(self._calls.nodes())
+            sides = (side for group in groups for side in group.sides or (group,))
+            spare = min(side.write_quorum - len(set(side.nodes) - asked) for side in sides) - 1
             self._quorums = topology.epoch, groups, spare
         return self._quorums[2]
 
