@@ -6,8 +6,10 @@ from typing import Any, Final
 
 import pytest
 
+from checker.trace import slots
 from checker.trace.behaviours import behaviours_of, read_traces
-from integration.traces.recombination import MEMBERSHIP, TraceEntry, write
+from impl.base.model import kept_path, slot_of, version_path
+from integration.traces.recombination import MANIFEST, MEMBERSHIP, TraceEntry, write
 from integration.traces.test_pieces import Checked, replayed
 from integration.traces.tiering_traces import NODES, A, Node, TraceBuilder, group
 
@@ -119,3 +121,13 @@ def test_a_move_may_omit_only_a_path_that_is_already_forgotten_and_must_take_its
     later.collect("n1", TARGET, is_tiered=False)
     wrong = {floorless.path: promises[floorless], later.path: receipts[later]}
     assert refused_events(tmp_path, builders) == {path: entry.id for path, entry in wrong.items()}
+
+
+@pytest.mark.parametrize("path", ["b/key", "b/a/7", "b/", "b/new\nline", "b/@version/1/c", "b//k/größe/2"])
+def test_the_manifests_put_each_register_of_an_object_in_the_same_slot_as_the_server(path: str) -> None:
+    rules = [kind.everywhere for each in (MANIFEST, MEMBERSHIP) for kind in each.kinds.values() if kind.everywhere]
+    hashes = {(rule.hash, rule.hash_tag) for rule in rules}
+    scans = MANIFEST.history_options["scans"]
+    for name in (path, version_path(path, 3), kept_path(path, 3), kept_path(version_path(path, 3), 1)):
+        found = {slots.slot_of(name, 2**32, *each) for each in (*hashes, (scans["hash"], scans["hash_tag"]))}
+        assert found == {slot_of(name, 2**32)}, name
