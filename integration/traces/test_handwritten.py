@@ -15,6 +15,8 @@ from checker.tests.access import event_of, refusals_of
 from checker.tla import tlc
 from checker.verify import Options, verify
 from impl.tests import schema
+from integration.traces.forgeries import CLUSTER
+from integration.traces.healing_traces import HealingBuilder
 from integration.traces.recombination import MANIFEST, write
 from integration.traces.tiering_forgeries import tiering_forgeries
 from integration.traces.tiering_traces import tiering_traces
@@ -71,3 +73,18 @@ def test_each_forged_trace_is_refused_at_its_end(tmp_path: Path) -> None:
     run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
     refused = {violation.key: event_of(violation).id for violation in check_traces(run).anomalies}
     assert refused == {each.name: each.behaviour.entries[-1].id for each in forged}
+
+
+@pytest.mark.deep
+def test_a_refusal_names_the_steps_that_its_node_could_have_taken_although_some_node_has_no_ballot(
+    tmp_path: Path,
+) -> None:
+    trace, idle = HealingBuilder("path"), HealingBuilder("idle")
+    trace.prepare("n1", by=["n2", "n3"])
+    for each in (trace, idle):
+        each.nodes["n1"].generation = 7
+        each.report("n1")
+    idle.prepare("n1", by=[])
+    run = write(tmp_path / "run", [(each.path, each.behaviour()) for each in (trace, idle)], CLUSTER)
+    enabled = {each.key: list(event_of(each).enabled) for each in refusals_of(verify(run, Options()))}
+    assert enabled == {"path": ["Promise of a ballot in use: {[9, n1]}"], "idle": []}
