@@ -225,8 +225,8 @@ def test_an_outage_of_the_origin_leaves_no_write_through_acknowledged(tmp_path: 
 )
 def test_the_final_audit_of_the_origin_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
     scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)
-    reports = (simulate(scenario, seed, RunPaths(tmp_path / str(seed)), mutants=(mutant,)) for seed in range(1, 6))
-    assert any(found in problem for report in reports for problem in report.problems)
+    report = simulate(scenario, 1, RunPaths(tmp_path / "run"), mutants=(mutant,))
+    assert any(found in problem for problem in report.problems), report.problems
 
 
 @pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unfinalized", "collect-unfinalized-tombstone"])
