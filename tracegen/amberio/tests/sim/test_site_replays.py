@@ -97,7 +97,11 @@ RELY: Final = of_checkpoint("RelyOnSettings", register="b", generation=5, saved=
 REFUSED: Final = lease("own") | {"found": fence("other", "held")}
 FINALIZED: Final = [*STARTS, CONFIRM, *finalization("n1.1.2")]
 USE: Final = of_upgrade("n2", "UseVersion", disk_version=2)
+SHRINK: Final = of_upgrade("n2", "Enter", epoch=1, serving=["n2"])
+RESTARTED: Final = {"id": "q", "disk": "d", "may_claim": False}
+WRITE_IN_AN_OUTAGE: Final = [of_fence(event, process=RESTARTED) for event in ("MissFence", "AdmitWrite")]
 GOOD_SITES: Final = {
+    "a restart meets an outage": (FENCE, [lease("own"), *WRITE_IN_AN_OUTAGE]),
     "a note follows the pointer": (CHECKPOINT, [*MOVE, LIST, VACATE, DELETE, NOTE, RELY]),
     "the former origin is abandoned": (CHECKPOINT, [*MOVE, of_checkpoint("AbandonOrigin"), RELY]),
     "others have saved twice": (CHECKPOINT, [read_tables(1), *removal(read_tables(2), read_tables(4))]),
@@ -109,8 +113,8 @@ GOOD_UPGRADES: Final = {
     "the disk is lost": [*FINALIZED, USE, STARTS[1] | {"incarnation": INCARNATIONS + 1}],
     "the learner is replayed first": [*STARTS, CONFIRM, *LEARN, *finalization("n1.1.2")],
     "the peer is replayed first": [*STARTS, of_upgrade("n1", "RaiseFormat"), CONFIRM, *finalization("n1.1.3")],
-    "a member is dead": [*STARTS, *LEARN, of_upgrade("n2", "Enter", epoch=1, serving=["n2"]), *finalization(None)],
-    "the cluster is new": [STARTS[0], STARTS[1] | {"cluster_version": 2}, *LEARN],
+    "a member is dead": [*STARTS, *LEARN, SHRINK, *finalization(None)],
+    "the cluster is new": [STARTS[0], STARTS[1] | {"cluster_version": 2}, *LEARN, SHRINK],
 }
 LIES: Final = {
     "a former origin is left out": (CHECKPOINT, [*MOVE, RELY], "RelyOnSettings"),
@@ -120,6 +124,7 @@ LIES: Final = {
     "the list follows the read": (CHECKPOINT, [READ | {"checkpoint": "d"}, LIST, DELETE], "DeleteSeries"),
     "a reader omits a section": (CHECKPOINT, [read_tables(1), READ | {"node": "n2"}], "ReadManifest"),
     "a refusal is not recorded": (FENCE, [REFUSED, REFUSED], "ReadFence"),
+    "a restart forgets a refusal": (FENCE, [REFUSED, of_fence("RememberRefusal"), *WRITE_IN_AN_OUTAGE], "AdmitWrite"),
     "a start forgets the version": (UPGRADE, [*FINALIZED, USE, STARTS[1] | {"incarnation": 2}], "Start"),
     "nobody has asked for the format": (UPGRADE, [*STARTS, of_upgrade("n1", "RaiseFormat")], "RaiseFormat"),
     "a member is left out": (UPGRADE, [*STARTS, *finalization(None)], "FinalizeUpgrade"),
@@ -181,8 +186,6 @@ def test_the_replay_refuses_a_consistent_lie(name: str, tmp_path: Path) -> None:
     [
         ("recovery-does-not-wait", Case(1, "incidents", "replaced-site"), "WriteFence"),
         ("fence-lease-never-ends", Case(1, "incidents", "replaced-site"), "SendWrite"),
-        ("fence-forgotten-at-restart", Case(1, "incidents", "replaced-site-restarts"), "AdmitWrite"),
-        ("refusal-key-changes-at-restart", Case(1, "incidents", "replaced-site-restarts"), "AdmitWrite"),
         ("stale-section-is-published", Case(1, "incidents", "settings-are-saved"), "PublishManifest"),
         ("new-chunks-are-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
         ("new-section-is-collected", Case(1, "incidents", "checkpoint-is-kept-whole"), "CollectChunks"),
