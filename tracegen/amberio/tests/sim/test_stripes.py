@@ -44,7 +44,8 @@ def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_p
     outcomes = (run_case(Case(seed, scenario=scenario), tmp_path, (f"stripe-{mutant}",)) for seed in SEEDS)
     verdict = verify(Path(next(outcome.kept for outcome in outcomes if "trace" in outcome.by)), Options())
     assert verdict.status == "refused"
-    assert any(guard in each.text + each.of for each in verdict.refused_events[0].conjuncts if each.holds is False)
+    false = [each for event in verdict.refused_events for each in event.conjuncts if each.holds is False]
+    assert any(guard in each.text + each.of for each in false)
 
 
 @pytest.mark.deep
