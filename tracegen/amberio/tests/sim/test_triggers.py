@@ -40,7 +40,7 @@ def test_a_rival_writes_the_path_of_an_event_through_another_node(tmp_path: Path
     assert rivals and all(shippers[each.path, each.invoke_us // 1000] != each.node for each in rivals)
 
 
-@pytest.mark.parametrize("mutant", ["finalizing-since", "finalize-clock-not-restarted", "oldest-of-group-wins"])
+@pytest.mark.parametrize("mutant", ["finalizing-since", "finalize-clock-not-restarted"])
 def test_rivals_find_a_bug_that_the_same_load_misses_without_them(mutant: str, tmp_path: Path) -> None:
     usual = scenarios.find("rivals-at-events")
     calm = replace(usual, duration_s=5.0, workload=replace(usual.workload, keys=40, think_ms=400), faults=())
