@@ -39,6 +39,6 @@ def test_tlc_refuses_reads_that_claim_to_wait_for_no_sector(tmp_path: Path) -> N
 @pytest.mark.parametrize("mutant", ["flush-does-nothing", "flush-covers-too-little", "fua-is-ignored"])
 def test_tlc_refuses_a_response_before_the_writes_are_durable(mutant: str, tmp_path: Path) -> None:
     results = (run_case(case, tmp_path, [mutant]) for case in cases_of("volumes"))
-    kept = Path(next(result.kept for result in results if result.found))
+    kept = Path(next(result.kept for result in results if "history" in result.by))
     verdict = verify(kept, Options(jvms=1))
     assert verdict.check("history").anomalies and "].needs" in refusals_of(verdict)[0].explanation
