@@ -242,9 +242,8 @@ def _access(operation: Operation) -> Access:
 def _fits(operation: Operation, access: Access, version: Access) -> bool:
     if operation.outcome == "failed":
         return version.etag != access.expected
-    if access.etag == SOME_OBJECT:
-        return bool(version.etag)
-    return _is_listed_alike(access, version) and (operation.function == "list" or version.stamp == access.stamp)
+    shows_no_stamp = operation.function == "list" or access.etag == SOME_OBJECT
+    return _is_listed_alike(access, version) and (shows_no_stamp or version.stamp == access.stamp)
 
 
 def _is_unproven(access: Access, listed: Access) -> bool:
@@ -252,4 +251,6 @@ def _is_unproven(access: Access, listed: Access) -> bool:
 
 
 def _is_listed_alike(access: Access, version: Access) -> bool:
+    if access.etag == SOME_OBJECT:
+        return bool(version.etag)
     return version.etag == access.etag and access.modified_s in (0, version.modified_s)

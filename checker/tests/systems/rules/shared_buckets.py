@@ -57,6 +57,9 @@ RIGHT = {
     "earlier headers with a listed time in an outage": SharedHistory(
         RETIMED, RELISTED, at(40, "list", NEW | {"modified_s": 1}), at(50, "read", MIXED)
     ),
+    "tags between a list and earlier headers with its time": SharedHistory(
+        RETIMED, RELISTED, at(40, "list", NEW | {"modified_s": 1}), at(45, "read", SOME | CACHED), at(50, "read", MIXED)
+    ),
     "earlier headers with a listed time in a stale read": SharedHistory(
         RETIMED, RELISTED, at(50, "read", MIXED | STALE | {"ttl_us": 0})
     ),
@@ -97,6 +100,9 @@ WRONG = {
         DELETED, at(40, "read", {}), at(50, "read", NEW | CACHED | HIDING)
     ),
     "tags of a deleted object": SharedHistory(DELETED, at(40, "read", SOME)),
+    "tags of an object that a list has omitted": SharedHistory(
+        DELETED, at(40, "list", {}), at(50, "read", SOME | CACHED)
+    ),
     "a list of another Last-Modified": SharedHistory(at(30, "list", NEW | {"modified_s": 1})),
     "a list beyond its TTL": SharedHistory(at(40, "list", OLD | BRIEFLY)),
     "a stale list that omits an own write": SharedHistory(at(20, "put", NEW), at(40, "list", STALE)),
