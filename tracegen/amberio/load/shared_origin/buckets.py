@@ -267,9 +267,11 @@ class SharedBucketClients(Workload):
         """
         rng, site, nodes = self._rng, SITES[0], self._cluster.nodes
         await self._insist("list_all", site, "")
+        missing = set[str]()
         for key in self._keys:
             for kind in ("get", rng.choice([*READ_MIX, *ASKING_MIX])):
-                await self._insist(kind, site, key, (200, 206, 404, 416))
+                if await self._insist(kind, site, key, (200, 206, 404, 416)) == 404:
+                    missing.add(key)
         outage: Outage = rng.choice(("refuses", "silent"))
         for node in nodes:
             origin.route(node).faults.outage = outage
@@ -278,7 +280,11 @@ class SharedBucketClients(Workload):
         how = "pause" if self._scenario.cluster.engine == "memory" else rng.choice(("pause", "restart", "kill"))
         await self._disturb(how, rng.choice((nodes, [rng.choice(nodes)])))
         reads = itertools.product(("list", "head" if how == "kill" else "get"), self._keys)
-        await together(self._insist(kind, site, key, when=f" in an outage, after a {how}") for kind, key in reads)
+        when = f" in an outage, after a {how}"
+        await together(
+            self._insist(kind, site, key, self._outage_statuses(kind, key) if key in missing else (200, 404), when)
+            for kind, key in reads
+        )
         for node in nodes:
             origin.route(node).faults.outage = None
             origin.end_hanging_requests(node)
@@ -323,7 +329,7 @@ class SharedBucketClients(Workload):
         await self._operator.stop(*stopped)
         when, reads = f" below a ready pin, without {stopped}", itertools.product(("list", "head", "get"), self._keys)
         await together(
-            self._insist(kind, site, key, self._pinned_statuses(kind, key), when, rng.choice(nodes))
+            self._insist(kind, site, key, self._outage_statuses(kind, key), when, rng.choice(nodes))
             for kind, key in reads
         )
         await self._operator.launch(*stopped)
@@ -332,8 +338,8 @@ class SharedBucketClients(Workload):
             origin.end_hanging_requests(node)
         await until_connected(self._cluster)
 
-    def _pinned_statuses(self, kind: str, key: str) -> Sequence[int]:
-        """Return the statuses for a request below a ready pin, which cannot rule out a key that its origin may hide."""
+    def _outage_statuses(self, kind: str, key: str) -> Sequence[int]:
+        """Return the statuses for a request in an outage, when no list rules out a key that the origin may hide."""
         is_below_a_key = any(key.startswith(f"{other}/") for other in self._keys)
         return (200, 404, 503) if kind != "list" and self._requests.may_hide_keys and is_below_a_key else (200, 404)
 
@@ -356,14 +362,15 @@ class SharedBucketClients(Workload):
 
     async def _insist(
         self, kind: str, site: str, key: str, statuses: Sequence[int] = (200, 404), when: str = "", node: str = ""
-    ) -> None:
-        """Repeat a request until it gets one of the statuses, and report a problem if it never does."""
+    ) -> int | None:
+        """Repeat a request until it gets one of the statuses, and return that. Report a problem if it never does."""
         client, clock = Client("final", site, FINAL_DEADLINE_S, node), asyncio.get_running_loop().time
         end_s = clock() + TIMEOUT_S
         if self._requests.problems:  # The run has failed, and more waiting would hide the reason behind a timeout.
-            return
+            return None
         while (status := await self._requests.perform(client, kind, key)) not in statuses:
             if clock() > end_s:
                 self._requests.problems.append(f"a {kind} of {site}/{key} gets {status} for {TIMEOUT_S:g} s{when}")
-                return
+                return None
             await asyncio.sleep(1.0)
+        return status
