@@ -17,7 +17,7 @@ SEEDS = {
     ),
     "cluster:membership": (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053),
     "cluster:brief-membership": (3_000_084, 3_001_279, 3_001_336),
-    "cluster:glitches": (4_000_258, 4_000_305),
+    "cluster:glitches": (4_000_258, 4_000_297, 4_000_305),
     "cluster:lookups": (5,),
 }
 

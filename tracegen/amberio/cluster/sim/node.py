@@ -81,6 +81,7 @@ class _Incarnation:
         self.server: Server | None = None
         self.router: Router
         self.is_draining = False
+        self.is_terminating = False
         self.errors_until_s = 0.0
         self.marks: Mapping[str, int] = {}
         self.serving: dict[SimRequest, asyncio.Task[None]] = {}
@@ -265,12 +266,18 @@ class SimNode:
     async def terminate(self) -> int:
         """Drain and stop the running node, as SIGTERM would, and return its exit code, which is always 0.
 
-        A node that is still starting is stopped at once.
+        A node that is still starting is stopped at once. A second call only waits, because a server shuts down once.
         """
         now = self._now
         assert now is not None, f"{self.name} does not run"
-        if now.server is not None:
-            await self._unless_ended(now, self._stop(now, now.server))
+        if now.is_terminating:
+            await asyncio.wait((now.ended,))
+        elif now.server is not None:
+            now.is_terminating = True
+            try:
+                await self._unless_ended(now, self._stop(now, now.server))
+            finally:
+                now.is_terminating = False  # If this call is cancelled, another must end the node.
         if self._now is now:
             self._network.bury(self.name, is_silent=False)
             self._end(now)
