@@ -266,7 +266,7 @@ class SimNode:
     async def terminate(self) -> int:
         """Drain and stop the running node, as SIGTERM would, and return its exit code, which is always 0.
 
-        A node that is still starting is stopped at once. A second call only waits, because a server shuts down once.
+        A node that is still starting is stopped at once. If the node is already draining, wait until it has stopped.
         """
         now = self._now
         assert now is not None, f"{self.name} does not run"
@@ -277,7 +277,7 @@ class SimNode:
             try:
                 await self._unless_ended(now, self._stop(now, now.server))
             finally:
-                now.is_terminating = False  # If this call is cancelled, another must end the node.
+                now.is_terminating = False  # so that a later call stops the node if this one is cancelled
         if self._now is now:
             self._network.bury(self.name, is_silent=False)
             self._end(now)

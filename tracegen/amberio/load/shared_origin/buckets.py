@@ -339,7 +339,11 @@ class SharedBucketClients(Workload):
         await until_connected(self._cluster)
 
     def _outage_statuses(self, kind: str, key: str) -> Sequence[int]:
-        """Return the statuses for a request in an outage, when no list rules out a key that the origin may hide."""
+        """Return the HTTP statuses that are correct for a request while the origin is unreachable.
+
+        Some origins omit the key `a/b` from their lists if the key `a` exists. The cache then cannot know that `a/b` is
+        missing, so a read may get 503.
+        """
         is_below_a_key = any(key.startswith(f"{other}/") for other in self._keys)
         return (200, 404, 503) if kind != "list" and self._requests.may_hide_keys and is_below_a_key else (200, 404)
 
@@ -363,7 +367,10 @@ class SharedBucketClients(Workload):
     async def _insist(
         self, kind: str, site: str, key: str, statuses: Sequence[int] = (200, 404), when: str = "", node: str = ""
     ) -> int | None:
-        """Repeat a request until it gets one of the statuses, and return that. Report a problem if it never does."""
+        """Repeat a request until its response has one of the `statuses`, and return that status.
+
+        After TIMEOUT_S, record a problem and return None. Once the run has a problem, send nothing and return None.
+        """
         client, clock = Client("final", site, FINAL_DEADLINE_S, node), asyncio.get_running_loop().time
         end_s = clock() + TIMEOUT_S
         if self._requests.problems:  # The run has failed, and more waiting would hide the reason behind a timeout.

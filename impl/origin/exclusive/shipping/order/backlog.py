@@ -176,9 +176,10 @@ class Backlogs:
         return exact_stamp_in(states)
 
     def _spare(self) -> int:
-        """Return how many of the nodes that are asked may be silent, while the others overlap every write quorum.
+        """Return how many nodes may fail to respond to a survey without any acknowledged write being missed.
 
-        A replica that is declared dead is never asked, and so is silent already. The result may be negative.
+        A replica that is declared dead is never asked, so it already counts as one failure. The result is negative if
+        the dead replicas of a slot form a write quorum.
         """
         topology = self._context.topology
         if self._quorums[0] != topology.epoch:
