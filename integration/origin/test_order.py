@@ -461,19 +461,24 @@ def test_a_drain_fails_if_an_object_was_quarantined_and_deleted_between_its_poll
 
 
 def test_a_drain_fails_while_one_replica_of_a_slot_is_declared_dead_and_another_is_down(tmp_path: Path) -> None:
-    """These two are a write quorum, so they may be the only nodes that have queued a write."""
+    """These two are a write quorum, and here they are the only nodes that have queued a write."""
 
     async def script(site: IncidentSite) -> None:
-        await started(site)
+        app, body = await started(site), site.rng.randbytes(LARGE)
         dead, down, asking = site.deployment.runtime("n1").node.locate("edge/a")[1].nodes
         backlogs = site.cluster.sim_node(asking).server.origins.backlogs
-        await site.cluster.kill(dead)
+        with site.deployment.cut_off(asking):
+            await site.client.must(200, "PUT", "/edge/a", body, at=dead)
+            await site.cluster.kill(dead)
+            await site.cluster.kill(down)
         for step in ("pause", f"dead {dead}", "sleep 2"):
             await site.membership.run_step(step)
-        await backlogs.drain("edge", ("edge/",))
-        await site.cluster.kill(down)
+        assert app.at_origin() == {}
         with pytest.raises(NoQuorum, match=f"as {', '.join(sorted((dead, down)))} cannot"):
             await backlogs.drain("edge", ("edge/",))
+        await site.operator.start(down)
+        await backlogs.drain("edge", ("edge/",))
+        assert app.at_origin() == {"a": body}
 
     simulated(script, tmp_path, FIVE, USUAL)
 
