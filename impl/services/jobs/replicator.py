@@ -237,15 +237,16 @@ class Replicator:
         uploads: _Uploads,
     ) -> None:
         remote = self._remote_of(target, destination, path.partition("/")[2], stamp)
+        place, copy = _place(target, destination), attribute(version.attributes, _COPY)
+        is_amendment = not version.marker and not entry.event.startswith("ObjectCreated")
+        if is_amendment and not copy.startswith(place):
+            raise ReplicaRefused("the version has no known copy in the destination")
         if not target.allow_unordered and target.name not in self._ordered_targets:
             await remote.require_order()
             self._ordered_targets.add(target.name)
-        place, copy = _place(target, destination), attribute(version.attributes, _COPY)
         if version.marker:
             await remote.add_delete_marker(version)
-        elif not entry.event.startswith("ObjectCreated"):
-            if not copy.startswith(place):
-                raise ReplicaRefused("the version has no known copy in the destination")
+        elif is_amendment:
             await remote.amend(copy.removeprefix(place), entry.event, version, self._lock(version))
         elif not copy:
             content = await self._encryption.content(path, version)

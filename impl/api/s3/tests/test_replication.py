@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from contextlib import nullcontext, suppress
 from functools import partial
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 from hypothesis import example, given
@@ -338,5 +338,20 @@ def test_a_store_that_ignores_the_order_of_changes_gets_none_without_consent(all
             await sites.deliver()
         expected = ("COMPLETED", 1) if allow_unordered else ("PENDING", 0)
         assert (await sites.status(), len(await listed(sites.far))) == expected
+
+    asyncio.run(check())
+
+
+def test_a_change_of_a_version_without_a_replica_fails_without_waiting_for_the_target() -> None:
+    async def check() -> None:
+        await (sites := Sites()).open()
+        await sites.near.request("PUT", f"/{PATH}")
+        await sites.near.request("DELETE", BUCKET, "replication")
+        await sites.deliver()
+        await sites.open()
+        await sites.near.request("PUT", f"/{PATH}", "tagging", TAGS.format(1).encode())
+        with patch.object(sites, "request", side_effect=TargetUnavailable()) as request:
+            await sites.deliver()
+        assert (await sites.status(), request.call_count) == ("FAILED", 0)
 
     asyncio.run(check())
