@@ -2,13 +2,16 @@
 
 import dataclasses
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
+from functools import partial
 from itertools import count
 from typing import Any, cast
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
+from msgspec.structs import replace
 
-from impl.base.errors import OriginRefused, OriginThrottled, OriginUnavailable
+from impl.base.errors import OriginRefused, OriginThrottled, OriginUnavailable, OriginUnusable
 from impl.origin.definition.origin import AccessKey, Location, Origin
 from impl.origin.remote.client.probe import probe, region_of
 from impl.origin.remote.client.requests import OriginRequest
@@ -20,7 +23,7 @@ from tracegen.amberio.cluster.origin.providers import NO_KMS_DECRYPT, PROFILES, 
 from tracegen.amberio.cluster.scripting import xml
 from tracegen.amberio.cluster.sim.transport import respond
 from tracegen.backends.origin_flaws import StoreRequest
-from tracegen.backends.origin_responses import s3_error
+from tracegen.backends.origin_responses import DENIALS, confirmations_of_other_bytes, s3_error
 from tracegen.core.cluster import Response
 
 IF_MATCH_OF_WRITES = ("CompleteMultipartUpload If-Match", "CopyObject If-Match", "PutObject If-Match")
@@ -75,6 +78,45 @@ def test_one_error_at_any_point_does_not_change_what_the_probe_finds(error: Resp
     for failing in range(13):
         store, ignored = probed(failing)
         assert ignored == ("DeleteObject If-Match",) and not store.content.objects
+
+
+def _findings(store: Store) -> Origin:
+    return replace(store.run(probe(store.client, "token")), exclusive_since_ms=0)
+
+
+@pytest.mark.parametrize(("denial", "flaw"), [(DENIALS[0], "batch_ignores_if_match"), (DENIALS[-1], "none")])
+def test_one_rejection_of_the_key_or_bucket_does_not_change_what_the_probe_finds(denial: Response, flaw: str) -> None:
+    def store_that_denies(number: int) -> Store:
+        store = Store(lambda it: denial if store.requests == number else it)
+        store.flaw = flaw
+        return store
+
+    expected = _findings(healthy := store_that_denies(0))
+    assert bool(expected.ignored_conditions) == (flaw != "none")
+    for number in range(1, healthy.requests + 1):
+        with suppress(OriginUnusable):  # The probe may fail, as long as it finds nothing false.
+            assert _findings(store_that_denies(number)) == expected, number
+
+
+def test_a_store_that_always_rejects_the_signature_of_an_empty_segment_passes_the_probe() -> None:
+    store = Store(lambda it: s3_error(403, "SignatureDoesNotMatch") if "s//" in it.url else it)
+    assert _findings(store).merges_slashes and not store.content.objects
+
+
+def test_a_write_that_is_confirmed_but_not_stored_fails_the_probe() -> None:
+    def confirm(lost: int, request: HttpRequest) -> HttpRequest | Response:
+        if request.method != "PUT" or "uploadId" in request.url or "x-amz-copy-source" in request.headers:
+            return request
+        writes.append(request)
+        return confirmations_of_other_bytes({}, cast(bytes, request.body))[0] if len(writes) == lost else request
+
+    writes: list[HttpRequest] = []
+    _findings(Store(partial(confirm, 0)))
+    assert writes
+    for lost in range(1, len(writes) + 1):
+        writes.clear()
+        with pytest.raises(OriginUnavailable):
+            _findings(Store(partial(confirm, lost)))
 
 
 def test_a_conflict_that_never_ends_fails_the_probe() -> None:

@@ -29,6 +29,7 @@ from impl.base.errors import (
     OriginThrottled,
     OriginUnavailable,
     OriginUnusable,
+    OtherBytesStored,
 )
 from impl.origin.definition.origin import RESERVED, Nesting, Origin
 from impl.origin.remote.client.client import DENIALS, OriginClient
@@ -52,11 +53,18 @@ _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
 RETRY_DELAYS_S: Final = (1.0, 2.0, 4.0)
 """The waits after a throttled request. Some stores allow only one change of a key in a second."""
 TRIALS_MAX: Final = 3
-"""The number of times that the test is begun if the origin responds with errors such as InternalError."""
+"""The number of times that the test is begun if it meets errors such as InternalError or ExpiredToken."""
 
 Verdict = Literal["executed", "failed", "denied", "rejected"]
 """The result of a conditional write. `failed` means that the origin reports that the condition does not hold."""
 T = TypeVar("T")
+
+
+class _PerhapsTransient(OriginUnavailable):
+    """The origin has rejected the access key or the bucket in a trial that is not the last.
+
+    Some stores always respond in that way to an unusual request. Only another trial can tell that from a passing fault.
+    """
 
 
 async def region_of(client: OriginClient) -> str:
@@ -112,20 +120,20 @@ async def probe(client: OriginClient, token: str) -> Origin:
         return replace(origin, merges_slashes=origin.location.endpoint_url is not None)
     for number in range(1, TRIALS_MAX):
         try:
-            return await _tested(client, f"{KEY_START}{token}-{number}")
+            return await _tested(client, f"{KEY_START}{token}-{number}", is_last=False)
         except OriginUnavailable as error:  # The write may have happened, so the next trial needs keys of its own.
-            if error.reply.status < 500:
+            if error.reply.status < 500 and not isinstance(error, _PerhapsTransient):
                 raise
         await client.clock.sleep(RETRY_DELAYS_S[0])
-    return await _tested(client, KEY_START + token)
+    return await _tested(client, KEY_START + token, is_last=True)
 
 
-async def _tested(client: OriginClient, key: str) -> Origin:
-    origin = replace(client.origin, needs_bare_etags=False)
-    trial, clean_up_s = _Trial(dataclasses.replace(client, origin=origin), key), None
+async def _tested(client: OriginClient, key: str, *, is_last: bool) -> Origin:
+    origin = replace(client.origin, needs_bare_etags=False, has_md5_etags=False)
+    trial, clean_up_s = _Trial(dataclasses.replace(client, origin=origin), key, is_last=is_last), None
     try:
         await trial.write()
-        origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
+        origin = replace(origin, has_md5_etags=await trial.has_md5_etags())
         if not origin.is_shared:
             await trial.check_policy()
         if not origin.is_shared and not origin.exclusive_since_ms:
@@ -156,8 +164,9 @@ async def _unthrottled(client: OriginClient, work: Callable[[], Awaitable[T]]) -
 
 
 class _Trial:
-    def __init__(self, client: OriginClient, key: str) -> None:
+    def __init__(self, client: OriginClient, key: str, *, is_last: bool) -> None:
         self._client = client
+        self._is_last = is_last
         self._location = client.origin.location
         self._written: dict[tuple[str, str], None] = {}
         """The keys that were written, each with the id of a version or ""."""
@@ -187,6 +196,20 @@ class _Trial:
                     "allow If-None-Match as well, or attach it read-only"
                 ) from None
             raise
+
+    async def has_md5_etags(self) -> bool:
+        """Return whether the test object's ETag is its MD5. If so, each later write of the test must get its MD5 too.
+
+        Raises OriginUnavailable if the ETag is different because the origin has not stored the object.
+        """
+        if self.etag == md5(_BODY, usedforsecurity=False).hexdigest():
+            self._client = dataclasses.replace(self._client, origin=replace(self._client.origin, has_md5_etags=True))
+            return True
+        try:
+            await self._call(OriginRequest("HEAD", self.key))
+        except NotAtOrigin:
+            raise OriginUnavailable("the origin has confirmed a write, but does not have the object") from None
+        return False
 
     async def check_policy(self) -> None:
         """Raise OriginRefused if the bucket's policy requires conditions, and denies one that shipments need."""
@@ -407,9 +430,13 @@ class _Trial:
         try:
             response, document = await self._client.call(request)
         except OriginUnavailable as error:
-            if request.creates_etag and request.key and error.reply.status:
+            if request.creates_etag and request.key and (error.reply.status or isinstance(error, OtherBytesStored)):
                 self._written[request.key, ""] = None
             raise
+        except OriginUnusable as error:
+            if self._is_last:
+                raise
+            raise _PerhapsTransient(str(error)) from error
         if request.is_read:
             return response
         if request.key is None:
@@ -426,4 +453,5 @@ class _Trial:
 
 
 def _put(key: str, body: bytes, condition: dict[str, str] | None = None) -> OriginRequest:
-    return OriginRequest("PUT", key, headers=content_md5(body) | (condition or {}), body=body)
+    digest = content_md5(body)
+    return OriginRequest("PUT", key, headers=digest | (condition or {}), body=body, digests=lambda: digest)
