@@ -103,6 +103,15 @@ def test_a_store_that_always_rejects_the_signature_of_an_empty_segment_passes_th
     assert _findings(store).merges_slashes and not store.content.objects
 
 
+def test_a_store_whose_etags_are_not_md5s_passes_the_probe() -> None:
+    def with_other_etags(request: HttpRequest) -> Response:
+        response = respond(store.content, request, cast(bytes, request.body))
+        return dataclasses.replace(response, headers={**response.headers, b"etag": b'"%b"' % (b"0" * 32)})
+
+    store = Store(with_other_etags)
+    assert not _findings(store).has_md5_etags and not store.content.objects
+
+
 def test_a_write_that_is_confirmed_but_not_stored_fails_the_probe() -> None:
     def confirm(lost: int, request: HttpRequest) -> HttpRequest | Response:
         if request.method != "PUT" or "uploadId" in request.url or "x-amz-copy-source" in request.headers:

@@ -53,7 +53,7 @@ _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
 RETRY_DELAYS_S: Final = (1.0, 2.0, 4.0)
 """The waits after a throttled request. Some stores allow only one change of a key in a second."""
 TRIALS_MAX: Final = 3
-"""The number of times that the test is begun if it meets errors such as InternalError or ExpiredToken."""
+"""The maximum number of attempts to test an origin. Errors such as InternalError or ExpiredToken cause another one."""
 
 Verdict = Literal["executed", "failed", "denied", "rejected"]
 """The result of a conditional write. `failed` means that the origin reports that the condition does not hold."""
@@ -61,9 +61,10 @@ T = TypeVar("T")
 
 
 class _PerhapsTransient(OriginUnavailable):
-    """The origin has rejected the access key or the bucket in a trial that is not the last.
+    """The origin has reported an invalid access key or a missing bucket, so the test must start again.
 
-    Some stores always respond in that way to an unusual request. Only another trial can tell that from a passing fault.
+    The error may be temporary, but some stores always give it for an unusual request, such as one for a key with `//`.
+    The last attempt therefore takes it as the origin's real response, and does not raise this exception.
     """
 
 
@@ -133,7 +134,7 @@ async def _tested(client: OriginClient, key: str, *, is_last: bool) -> Origin:
     trial, clean_up_s = _Trial(dataclasses.replace(client, origin=origin), key, is_last=is_last), None
     try:
         await trial.write()
-        origin = replace(origin, has_md5_etags=await trial.has_md5_etags())
+        origin = replace(origin, has_md5_etags=await trial.detect_md5_etags())
         if not origin.is_shared:
             await trial.check_policy()
         if not origin.is_shared and not origin.exclusive_since_ms:
@@ -197,10 +198,13 @@ class _Trial:
                 ) from None
             raise
 
-    async def has_md5_etags(self) -> bool:
-        """Return whether the test object's ETag is its MD5. If so, each later write of the test must get its MD5 too.
+    async def detect_md5_etags(self) -> bool:
+        """Return whether the origin uses the MD5 of a body as its ETag. Call this after `write`.
 
-        Raises OriginUnavailable if the ETag is different because the origin has not stored the object.
+        If it does, the test's later PUTs raise OtherBytesStored when the origin returns the MD5 of another body.
+
+        Raises:
+            OriginUnavailable: The origin has confirmed the first write, but has not stored the object.
         """
         if self.etag == md5(_BODY, usedforsecurity=False).hexdigest():
             self._client = dataclasses.replace(self._client, origin=replace(self._client.origin, has_md5_etags=True))

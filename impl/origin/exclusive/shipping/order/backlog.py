@@ -176,7 +176,7 @@ class Backlogs:
         return exact_stamp_in(states)
 
     def _spare(self) -> int:
-        """Return how many nodes may fail to respond to a survey without any acknowledged write being missed.
+        """Return how many nodes may fail to respond while the others are still sure to know every acknowledged write.
 
         A replica that is declared dead is never asked, so it already counts as one failure. The result is negative if
         the dead replicas of a slot form a write quorum.
